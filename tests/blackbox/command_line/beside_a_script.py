@@ -4,6 +4,7 @@
 import contextlib
 import glob
 import os
+import pty
 import signal
 import subprocess
 import sys
@@ -132,6 +133,21 @@ def test_cli_kills_a_script_and_repeats_no_error_of_one():
         check(killed.code == 0 and "killed" in str(runner.read()), killed)
         own_error = "redis.call('INCR', 'runs') return redis.error_reply('BUSY try later')"
         check(run("cli", "--node", address, "EVAL", own_error, 0, timeout=10).code == 1 and runner.must("GET", "runs") == b"1")
+
+
+def test_the_prompt_of_cli_shows_busy():
+    with Node(args=("--busy-reply-threshold", "100")) as node, script(node, 0):
+        keyboard, terminal = pty.openpty()
+        command = [DURAMEN, "cli", "--node", addresses(node)[1], "--history", "off"]
+        with subprocess.Popen(command, stdin=terminal, stderr=terminal, stdout=subprocess.PIPE) as process:
+            shown = b""
+            while b"> " not in shown:
+                shown += os.read(keyboard, 1000)
+            os.write(keyboard, b"GET k\n")
+            check(b"BUSY" in process.stdout.readline())
+            process.kill()
+        os.close(keyboard)
+        os.close(terminal)
 
 
 def test_the_follower_of_a_redis_waits():

@@ -192,10 +192,10 @@ def leases_keep_their_order(cluster: Cluster, near: Node) -> None:
     holder, keys = one.client(), [f"lock{i}" for i in range(8)]
     holder.must_all([("BUCKET", "CREATE", "locks", "MODE", "directory"), ("SELECT", "locks")])
 
-    def ask(node: Node, key: str, wait_ms: int = 60000) -> Client:
+    def ask(node: Node, key: str, ttl_ms: int = 3000, wait_ms: int = 60000) -> Client:
         client = node.client()
         client.must("SELECT", "locks")
-        client.send("OWN", key, "TTL", 3000, "WAIT", wait_ms)
+        client.send("OWN", key, "TTL", ttl_ms, "WAIT", wait_ms)
         return client
 
     def queue(client: Client, key: str) -> Client:
@@ -204,7 +204,7 @@ def leases_keep_their_order(cluster: Cluster, near: Node) -> None:
 
     holder.must_all([("OWN", key, "TTL", 60000 if i % 2 else 3000) for i, key in enumerate(keys)])
     holder.must("OWN", "brief", "TTL", 60000)
-    firsts, impatient = [queue(ask(near, key), key) for key in keys], queue(ask(near, "brief", 3000), "brief")
+    firsts, impatient = [queue(ask(near, key), key) for key in keys], queue(ask(near, "brief", 60000, 3000), "brief")
     seconds = [other.client() for _ in keys]
     for client in seconds:
         client.must("SELECT", "locks")
@@ -223,7 +223,7 @@ def leases_keep_their_order(cluster: Cluster, near: Node) -> None:
     check(all(epoch < client.read() for epoch, client in zip(epochs, seconds)), "the leases were not granted in order")
     if impatient.read() is not None:
         impatient.must("OWN.RELEASE", "brief")
-    check(ask(other, "brief", 3000).read() is not None, "a client that has stopped waiting keeps the lease")
+    check(ask(other, "brief", wait_ms=3000).read() is not None, "a client that has stopped waiting keeps the lease")
 
 
 @labels("long")
