@@ -11,6 +11,7 @@ enum {
     PLENTY_FACTOR = 8,
     REPEATS = 4, /* of an offer, within a deadline */
     REPLY_IS_HELD = 1, /* in a reply's number: the leader cannot drop it while it waits */
+    IDLE_MS = 300, /* for which a reservation without a piece may keep such a reply waiting */
     PIECE_MAX = 128 << 10,
     PIECES_LEAST = 3, /* so that the simulator's small bodies have several */
     QUEUED_MAX = 1 << 20, /* with so many bytes in the connection's queue, the next piece waits, */
@@ -115,13 +116,11 @@ void offer_cancel(struct node *node, struct node_request *request)
     buffer_deinit(&request->reply);
 }
 
-/* The reservation lapses if no piece comes: the leader may lack the memory to make the reply again, because it holds
- * one that waits here. */
+/* The reservation does not lapse. Each renewal counts as progress of the pool's queue. */
 static void reserve(struct node *node, struct node_request *request)
 {
-    uint64_t lasts_ns = request->reply.size > 0 ? UINT32_MAX * SECOND : SECOND;
     pool_reserve(node->config.pool, &request->reply_entry, request->reply_size,
-        node->host.now_ns + lasts_ns);
+        node->host.now_ns + UINT32_MAX * SECOND);
 }
 
 /* False: the reply has to wait. */
@@ -192,19 +191,36 @@ bool offer_on_reply(
     return false;
 }
 
+/* The leader may lack the memory to make a dropped reply again, because it holds one that waits here. */
+static void end_idle_reservations(struct node *node)
+{
+    LIST_EACH (&node->requests.all, struct node_request, link, request) {
+        if (pool_is_reserved(node->config.pool, &request->reply_entry) &&
+            request->reply.size == 0 &&
+            node->host.now_ns - request->sent_ns > IDLE_MS * MILLISECOND)
+            pool_leave(node->config.pool, &request->reply_entry);
+    }
+}
+
 /* Returns whether a large write of this node's clients is on its way. */
 static bool pull_replies(struct node *node)
 {
-    bool has_writes = false;
+    bool has_writes = false, has_held = false;
     LIST_EACH (&node->requests.all, struct node_request, link, request) {
         if (!pool_is_queued(node->config.pool, &request->reply_entry)) {
             has_writes |= !request->read_only && request->body.size > little(node);
             continue;
         }
-        if (request->reply_number % 2 == REPLY_IS_HELD)
-            pool_hurry(node->config.pool, &request->reply_entry);
-        if (reserve_reply(node, request)) answer_offer(node, request);
+        bool is_held = request->reply_number % 2 == REPLY_IS_HELD;
+        if (is_held) pool_hurry(node->config.pool, &request->reply_entry);
+        if (reserve_reply(node, request)) {
+            request->sent_ns = node->host.now_ns;
+            answer_offer(node, request);
+        } else {
+            has_held |= is_held;
+        }
     }
+    if (has_held) end_idle_reservations(node);
     return has_writes;
 }
 
@@ -384,7 +400,10 @@ static void evaluate_soon(struct node *node, struct execution_item *item)
 {
     if (item->offer == OFFER_REQUEST_AWAITED) {
         item->body = buffer_view(&item->long_body);
-        item->transfer.size = 0;
+    } else if (node->config.pool != NULL) {
+        /* its origin has reserved memory for it */
+        (void)pool_ask(node->config.pool, &item->reply_entry, item->transfer.size, 0);
+        pool_hurry(node->config.pool, &item->reply_entry);
     }
     item->offer = OFFER_NONE;
     item->transfer.sent_ns = item->ticket = 0;

@@ -127,8 +127,8 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
     if (execution.stays) return EVALUATION_STAYS;
     bool has_no_effect = (item->flags & REQUEST_READ_ONLY) != 0 ||
         (item->receipt.number != 0 && !execution.remembered);
-    item->is_repeatable = execution.is_repeatable && has_no_effect && !item->findable &&
-        execution.long_body == NULL && item->transfer.size == 0;
+    item->is_repeatable =
+        execution.is_repeatable && has_no_effect && !item->findable && execution.long_body == NULL;
     if (execution.long_body != NULL) {
         buffer_deinit(&item->long_body);
         item->body = bytes_of(NULL, 0);
