@@ -47,7 +47,10 @@ static void convert(struct converter *converter)
 static bool exchange(struct sync *sync)
 {
     struct op_client *client = sync->waiter.client;
-    bool has_pushes, has_room = client->door->unsent(client, &has_pushes) < CONVERTER_CHUNK;
+    /* while clients' memory is short, more than CLIENT_LITTLE of unsent pushes would disconnect the client */
+    size_t chunk =
+        pool_room(client->host->pool) > 2 * CONVERTER_CHUNK ? CONVERTER_CHUNK : CLIENT_LITTLE / 2;
+    bool has_pushes, has_room = client->door->unsent(client, &has_pushes) < chunk;
     struct bytes out;
     enum err err = converter_poll(&sync->converter, &out);
     if (err == OK && has_room) {
@@ -55,7 +58,7 @@ static bool exchange(struct sync *sync)
         snprintf(head, sizeof head, "$EOF:%s\r\n", sync->mark);
         if (!sync->has_begun) client_push(client, bytes_of_text(head));
         sync->has_begun = true;
-        if (out.size > CONVERTER_CHUNK) out.size = CONVERTER_CHUNK;
+        if (out.size > chunk) out.size = chunk;
         client_push(client, out);
         converter_consume(&sync->converter, out.size);
     }

@@ -246,6 +246,7 @@ void session_on_sent(struct conn *conn)
     session->flags &= ~(uint32_t)SESSION_READS_AHEAD;
     session_account(session);
     if (session->client.listens > 0) changefeed_on_sent(&session->client);
+    if ((session->flags & SESSION_RDB_ONLY) != 0) loop_wake(session->server->loop); /* for SYNC */
     if (session->out_released > session->out_given ||
         (session->flags & (SESSION_CLOSE_AFTER | SESSION_ENDED)) != 0) {
         session_mark_dirty(session);

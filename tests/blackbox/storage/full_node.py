@@ -6,6 +6,7 @@ import contextlib
 import os
 import pathlib
 import re
+import socket
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -266,6 +267,29 @@ def test_only_a_refusal_counts_as_hitting_a_limit() -> None:
         eventually(lambda: note in " ".join(follower.run("status").out.split()), what="the follower names the setting")
 
 
+def read_export(client: Client, pause_s: float = 0) -> Iterator[bytes]:
+    client.must("REPLCONF", "rdb-only", 1)
+    client.send("SYNC")
+    with client.socket.makefile("rb") as stream:
+        mark, tail = stream.readline()[5:-2], b""
+        time.sleep(pause_s)
+        while tail != mark:
+            piece = stream.read1(MIB)
+            check(piece, "the export was cut off")
+            tail = (tail + piece[-40:])[-40:]
+            yield piece
+
+
+def test_an_export_goes_on_while_other_clients_fill_the_pool() -> None:
+    with Node(args=SMALL_POOL) as node:
+        value, holder = os.urandom(12 * MIB - 60_000), node.client()
+        holder.must("SET", "v", value)
+        holder.send("GET", "v")
+        holder.socket.recv(1, socket.MSG_PEEK)
+        check(value in b"".join(read_export(node.client(), 0.5)))
+        check(holder.read() == value)
+
+
 @labels("long")
 def test_an_export_streams_large_strings_and_elements() -> None:
     element = os.urandom(17 * MIB)
@@ -278,14 +302,8 @@ def test_an_export_streams_large_strings_and_elements() -> None:
         path = pathlib.Path(node.data).parent / "dump.rdb"
 
         def fetch(_: int) -> None:
-            reader = node.client()
-            reader.must("REPLCONF", "rdb-only", 1)
-            reader.send("SYNC")
-            with reader.socket.makefile("rb") as stream, path.open("wb") as file:
-                mark, tail = stream.readline()[5:-2], b""
-                while tail != mark and (piece := stream.read1(MIB)):
-                    file.write(piece)
-                    tail = (tail + piece[-40:])[-40:]
+            with path.open("wb") as file:
+                file.writelines(read_export(node.client()))
 
         grown = growth_mib([node], 1, fetch)
         check(grown < 128, f"{grown} MiB")
