@@ -9,7 +9,7 @@
 #include "exec/call/part_store.h"
 #include "types/collection/paged_string.h"
 
-enum { PLAIN_EDITED_MAX = 4096 };
+enum { PLAIN_EDITED_MAX = 4096, READ_PIECE = 1 << 20 };
 
 static bool may_use_pages(const struct call *call)
 {
@@ -80,7 +80,12 @@ struct bytes string_read(const struct string *string, uint64_t offset, size_t si
         room = work_take(call_work(call), size);
     }
     if (room == NULL) return bytes_of("", 0);
-    paged_string_read(string->pages, offset, size, room);
+    /* a command that has to wait for the disk does not fill the rest with zeros */
+    for (size_t done = 0; done < size; done += READ_PIECE) {
+        if (done > 0 && call_has_failed(call)) return bytes_of("", 0);
+        size_t piece = size - done < READ_PIECE ? size - done : READ_PIECE;
+        paged_string_read(string->pages, offset + done, piece, room + done);
+    }
     return bytes_of(room, size);
 }
 
