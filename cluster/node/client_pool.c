@@ -28,9 +28,8 @@ enum pool_answer pool_ask(
     const struct pool_entry *first = LIST_HEAD_OF(&pool->queue, struct pool_entry, link);
     bool is_ready = entry == first ? size <= pool_grant_max(pool) || !pool_is_crowded(pool, own)
                                    : size + first->size <= pool_grant_max(pool);
-    /* a stuck pool ignores `affordable`, and an entry that is ready only for that reason leaves the pool stuck */
-    if (is_ready && entry == first &&
-        (pool->affordable == 0 || size <= pool->affordable || !pool->is_stuck)) {
+    if (is_ready && entry == first) {
+        if (size <= pool->affordable) pool->ignores_affordable = false;
         pool->moved_ns = pool->now_ns;
         pool->is_stuck = false;
         if (!entry->was_hurried) pool->has_hurried = false;
@@ -95,6 +94,11 @@ void pool_turn(struct client_pool *pool, uint64_t now_ns, bool awaits_writes)
     /* a long command has blocked the event loop, so that time does not make the queue stuck */
     if (pool->queue.count == 0 || now_ns - pool->now_ns > SECOND) pool->moved_ns = now_ns;
     pool->now_ns = now_ns;
-    if (now_ns - pool->moved_ns >= (awaits_writes ? STUCK_BEHIND_WRITES_S : STUCK_S) * SECOND)
+    uint64_t stood_ns = now_ns - pool->moved_ns;
+    if (stood_ns >= STUCK_S * SECOND && pool_grant_max(pool) < pool_room(pool)) {
+        pool->ignores_affordable = true;
+        pool->moved_ns = now_ns;
+    } else if (stood_ns >= (awaits_writes ? STUCK_BEHIND_WRITES_S : STUCK_S) * SECOND) {
         pool->is_stuck = true;
+    }
 }

@@ -37,6 +37,7 @@ struct client_pool {
     uint64_t delayed_ns; /* since when one does */
     uint64_t now_ns;
     uint64_t moved_ns; /* when the queue last moved */
+    bool ignores_affordable; /* the queue has waited for it in vain */
     bool is_stuck;
     bool has_hurried; /* an entry, since the last one was served in its order */
 };
@@ -59,8 +60,8 @@ static inline uint64_t pool_room(const struct client_pool *pool)
 static inline uint64_t pool_grant_max(const struct client_pool *pool)
 {
     uint64_t room = pool_room(pool);
-    return pool->affordable != 0 && pool->affordable < room && !pool->is_stuck ? pool->affordable
-                                                                               : room;
+    bool is_limited = pool->affordable != 0 && !pool->ignores_affordable;
+    return is_limited && pool->affordable < room ? pool->affordable : room;
 }
 
 /* Returns whether others hold so much that waiting for them is of use. The caller itself holds `own` bytes. */

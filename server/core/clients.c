@@ -55,7 +55,7 @@ void clients_share_memory(struct server *server)
 
 void clients_watch_memory(struct server *server)
 {
-    enum { COPIES = 2 };
+    enum { COPIES = 3 }; /* of a write: its transaction, its entries and the memtable */
     struct container_shares shares = container_shares_of(server->config.machine_memory);
     if (pool_wants_memory(&server->pool)) engine_free_memory(node_engine(server->node));
     heap_trim(&server->trimmer, server->config.machine_memory, server->now_ns);
@@ -69,11 +69,14 @@ void clients_watch_memory(struct server *server)
 }
 
 /* Reservations, and replies for other nodes, make a client wait. They are no reason to refuse it. */
+static bool clients_exceed(const struct client_pool *pool, uint64_t share)
+{
+    return share != 0 && pool_used(pool) - pool->reserved_bytes - pool->rpc_bytes > share;
+}
+
 bool clients_over_budget(const struct server *server)
 {
-    const struct client_pool *pool = &server->pool;
-    uint64_t own = pool_used(pool) - pool->reserved_bytes - pool->rpc_bytes;
-    return pool->shares.total != 0 && own > pool->shares.total;
+    return clients_exceed(&server->pool, server->pool.shares.total);
 }
 
 uint32_t clients_allowance(const struct server *server)
@@ -94,7 +97,8 @@ bool clients_may_push(const struct server *server, uint64_t waiting, size_t more
     uint64_t hard = server->push_limits.hard;
     if (hard != 0 && waiting + more > hard) return false;
     if (waiting + more <= CLIENT_LITTLE) return true;
-    return stuck ? pool_room(&server->pool) > CLIENT_LITTLE : !clients_over_budget(server);
+    const struct client_pool *pool = &server->pool;
+    return !clients_exceed(pool, stuck ? pool->shares.pool : pool->shares.total);
 }
 
 /* ---- addresses ---- */

@@ -89,3 +89,14 @@ Test(client_pool, the_delay_of_a_write_ends_for_a_whole_turn)
     cr_assert_not(pool_wants_memory(&pool));
     cr_assert(pool_delays_write(&pool, 30 * MIB));
 }
+
+Test(client_pool, a_large_process_gets_nobody_refused)
+{
+    struct client_pool pool = crowded_pool();
+    struct pool_entry first = {0}, second = {0};
+    pool.affordable = 4 * MIB;
+    cr_assert_eq(pool_ask(&pool, &first, 10 * MIB, 0), POOL_WAIT);
+    pass_seconds(&pool, 5, false);
+    cr_assert_eq(pool_ask(&pool, &second, 10 * MIB, 0), POOL_WAIT);
+    cr_assert_eq(pool_ask(&pool, &first, 10 * MIB, 0), POOL_READY);
+}

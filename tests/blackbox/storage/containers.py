@@ -19,6 +19,7 @@ TEST_LABELS = ["long", "serial"]
 
 LIMIT = 256 << 20
 MEGABYTES = (1, 2, 3, 5, 8, 12, 16, 17, 23, 30)
+EXPORT_EVERY = int(number("EXPORT_EVERY", 3))  # of the clients; a cluster makes one export at a time, in about a second
 NOISE = memoryview(os.urandom(31_000_000))
 
 
@@ -152,15 +153,6 @@ def complete(node: ClusterNode, operations: list[tuple[Operation, int]]) -> list
     return errors
 
 
-def export_until_done(node: ClusterNode, others: list[concurrent.futures.Future[list[bytes]]]) -> int:
-    """A cluster makes one export at a time, so one client that never pauses is the most that it can get."""
-    count = 0
-    while count == 0 or not all(other.done() for other in others):
-        complete(node, [(Caller.export, 0)])
-        count += 1
-    return count
-
-
 def run_load(entries: int, clients: int) -> None:
     """The clients are shared by `entries` nodes: the followers first, then the leader."""
     dice = random.Random(take_seed())
@@ -168,22 +160,22 @@ def run_load(entries: int, clients: int) -> None:
     with contextlib.ExitStack() as stack:
         groups = [stack.enter_context(cgroup(f"n{i + 1}")) for i in range(3)]
         wrappers = {i: group.wrapper for i, group in enumerate(groups)}
-        pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(clients + 1))
+        pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(clients))
         cluster = stack.enter_context(Cluster(3, args=KEEP_LEADER, wrappers=wrappers))
         eventually(lambda: cluster[2].run("leader", "transfer", "n3").code == 0, what="n3 leads")
         complete(cluster[0], [(Caller.write, megabytes) for megabytes in MEGABYTES])
         began, started = time.monotonic(), []
         for i in range(clients):
             kinds: list[Operation] = [Caller.read, Caller.script_read, Caller.write if i % 2 else Caller.script_write]
+            if i % EXPORT_EVERY == 0:
+                kinds.append(Caller.export)
             dice.shuffle(kinds)
             started.append(pool.submit(complete, cluster[i % entries], [(k, dice.choice(MEGABYTES)) for k in kinds]))
-        exports = pool.submit(export_until_done, cluster[0], list(started))
         peaks = [0, 0, 0]
-        while concurrent.futures.wait([*started, exports], 0.02).not_done and all(node.alive() for node in cluster):
+        while concurrent.futures.wait(started, 0.02).not_done and all(node.alive() for node in cluster):
             peaks = [max(peak, group.anonymous_mib()) for peak, group in zip(peaks, groups)]
         print(f"{time.monotonic() - began:.0f} s; peaks of the followers and the leader: {peaks} MiB", flush=True)
         check([group.kills() for group in groups] == [0, 0, 0], "kills", [group.kills() for group in groups])
-        print(f"{exports.result()} exports")
         for error, count in collections.Counter(error for one in started for error in one.result()).items():
             print(f"{count} retries after {error.decode()}")
 
