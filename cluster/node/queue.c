@@ -28,8 +28,8 @@ struct key_queue {
     bool notices_loss;
     uint64_t variant;
     uint64_t due_ms; /* if it is `timed` */
-    uint64_t
-        reserved_for; /* the arrival of the place at which the last pass was postponed; 0: none */
+    /* the arrival of the place at which the last pass was postponed; 0: none */
+    uint64_t reserved_for;
     uint8_t type;
     uint16_t bucket;
     size_t key_size, group_size;

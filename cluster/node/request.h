@@ -27,8 +27,8 @@ struct node_receipt {
 struct node_reruns {
     uint32_t disk_waits;
     uint32_t counted; /* of an EXEC: its commands that are in the statistics already */
-    size_t
-        write_size; /* of a value that it has found no room for, which its arguments do not show */
+    /* of a value that it has found no room for, which its arguments do not show */
+    size_t write_size;
     /* The RPC has begun to fetch a leaderless bucket's records from the other replicas. */
     bool has_fetched;
 };
@@ -126,8 +126,8 @@ struct node_request {
     struct table_link by_id;
     uint64_t id;
     uint64_t deadline_ns;
-    uint64_t
-        excused_ns; /* how long large transfers have postponed the deadline since its renewal */
+    /* how long large transfers have postponed the deadline since its renewal */
+    uint64_t excused_ns;
     uint64_t passed_ns; /* since when a leader other than `sent_to` has been known */
     uint32_t generation; /* of the bucket ids in the body */
     uint32_t layouts; /* node_layout_clock() when the range was chosen */

@@ -28,8 +28,8 @@ struct mark {
     struct list_link link;
     uint64_t stored_index; /* of the entry with its record; 0: it has none yet */
     uint64_t renewed_index, renewed_ns;
-    lsn_t
-        needed_lsn; /* the entry after `renewed_index` is at or before this; 0: there is none yet */
+    /* the entry after `renewed_index` is at or before this; 0: there is none yet */
+    lsn_t needed_lsn;
     bool has_expired;
     uint16_t size;
     uint8_t key[];

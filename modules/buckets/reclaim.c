@@ -21,8 +21,8 @@ struct message {
     uint32_t closing;
     struct bucket_set chosen; /* to be closed or dropped */
     struct bucket_set used; /* these must keep their ids */
-    struct bucket_set
-        watched; /* these lose them last, since that fails an EXEC or ends a changefeed */
+    /* these lose them last, since that fails an EXEC or ends a changefeed */
+    struct bucket_set watched;
 };
 
 static void put_message(struct buffer *out, const struct message *message)

@@ -71,8 +71,8 @@ struct changes_request {
     bool values;
     bool waits; /* wait for an entry if there is none yet */
     struct bytes prefix;
-    struct bytes
-        marks; /* for node_mark_prefix(); a request from now on waits until they are committed */
+    /* for node_mark_prefix(); a request from now on waits until they are committed */
+    struct bytes marks;
 };
 void changes_put_mark(struct buffer *marks, uint16_t bucket, struct bytes prefix);
 void changes_put_request(struct buffer *out, const struct changes_request *request);
@@ -115,8 +115,8 @@ struct position {
     uint32_t generation; /* of the bucket id */
     uint32_t switched; /* node_bucket_switched(): the layout that the places are of */
     uint16_t first, count; /* of the ranges */
-    bool
-        is_marked; /* all leaders since then heed marks, so a put without its value calls for a reset */
+    /* all leaders since then heed marks, so a put without its value calls for a reset */
+    bool is_marked;
     struct place *places; /* borrowed */
 };
 

@@ -48,8 +48,8 @@ static bool exchange(struct sync *sync)
 {
     struct op_client *client = sync->waiter.client;
     /* while clients' memory is short, more than CLIENT_LITTLE of unsent pushes would disconnect the client */
-    size_t chunk =
-        pool_room(client->host->pool) > 2 * CONVERTER_CHUNK ? CONVERTER_CHUNK : CLIENT_LITTLE / 2;
+    bool is_short = pool_room(client->host->pool) <= 2 * (uint64_t)CONVERTER_CHUNK;
+    size_t chunk = is_short ? CLIENT_LITTLE / 2 : CONVERTER_CHUNK;
     bool has_pushes, has_room = client->door->unsent(client, &has_pushes) < chunk;
     struct bytes out;
     enum err err = converter_poll(&sync->converter, &out);
