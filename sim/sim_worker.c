@@ -292,12 +292,12 @@ static uint32_t element_in(const struct workers *all, struct bytes answer)
 }
 
 /* Only workers without a timeout are certain to be blocked still, and a new leader learns of them in any order. */
-static void check_pop(struct workers *all, const struct ask *ask)
+static void check_pop(struct workers *all, const struct call *call, const struct ask *ask)
 {
     struct sim_cluster *cluster = all->cluster;
     if (ask->left_ns != 0 && cluster->now_ns - ask->left_ns > (uint64_t)NOTICE_MS * MILLISECOND)
         sim_cluster_violation(cluster, "an element was popped for a worker that had left");
-    for (unsigned i = PRODUCERS; i < CLIENTS; i++) {
+    for (unsigned i = PRODUCERS; call_has_waited(call) && i < CLIENTS; i++) {
         const struct worker *other = &all->at[i];
         if (other->asks && other->timeout_ms == 0 && !all->asks.at[other->ask].served &&
             other->blocked_ns != 0 && other->blocked_ns < ask->sent_ns &&
@@ -320,7 +320,7 @@ static void on_ran(struct sim_cluster *cluster, const struct call *call, struct 
     ASSERT(named && handed != NULL);
     *handed = (struct handed){.element = element, .ask = (uint32_t)ask};
     all->asks.at[ask].served = true;
-    if (cluster->nemesis.scenario.planned) check_pop(all, &all->asks.at[ask]);
+    if (cluster->nemesis.scenario.planned) check_pop(all, call, &all->asks.at[ask]);
 }
 
 /* These return what is wrong with the answer, or NULL. */

@@ -28,8 +28,6 @@ struct key_queue {
     bool notices_loss;
     uint64_t variant;
     uint64_t due_ms; /* if it is `timed` */
-    /* the arrival of the place at which the last pass was postponed; 0: none */
-    uint64_t reserved_for;
     uint8_t type;
     uint16_t bucket;
     size_t key_size, group_size;
@@ -221,7 +219,6 @@ struct queue_place *queues_next(struct key_queues *queues, struct node *node)
             queue->next = queue->places.first;
             queue->passing = true;
             queue->written = false;
-            queue->reserved_for = 0;
         }
         if (queue->next != NULL && is_awaited(queue, node)) return place_of(queue->next);
         queue->next = NULL;
@@ -241,23 +238,7 @@ void queue_pass(struct queue_place *place)
 
 void queue_postpone(struct key_queues *queues, const struct queue_place *place, uint64_t due_ms)
 {
-    ASSERT(place->queue->next == &place->link && place->arrival != 0);
+    ASSERT(place->queue->next == &place->link);
     place->queue->next = NULL;
-    place->queue->reserved_for = place->arrival;
     queue_wake_at(queues, place, due_ms);
-}
-
-bool queues_reserve_key(const struct key_queues *queues, uint16_t bucket, struct bytes key)
-{
-    uint64_t hash = hash64(queues->seed + bucket, key);
-    TABLE_EACH (&queues->by_key, hash, struct key_queue, by_key, queue) {
-        if (queue->reserved_for != 0 && is_of_key(queue, bucket, key)) return true;
-    }
-    return false;
-}
-
-bool queue_is_reserved_before(const struct queue_place *place)
-{
-    uint64_t arrival = place->queue != NULL ? place->queue->reserved_for : 0;
-    return arrival != 0 && arrival < place->arrival;
 }

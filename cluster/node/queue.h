@@ -49,11 +49,7 @@ void queues_note_time(struct key_queues *queues, uint64_t now_ms);
 struct queue_place *queues_next(struct key_queues *queues, struct node *node);
 /* Skips an RPC that has run and stays blocked, and with it the others of its group. */
 void queue_pass(struct queue_place *place);
-/* Leaves that RPC and those behind it for the first queues_note_time() from `due_ms` on. The key is *reserved* for
- * them until that pass. */
+/* Leaves that RPC and those behind it for the first queues_note_time() from `due_ms` on. */
 void queue_postpone(struct key_queues *queues, const struct queue_place *place, uint64_t due_ms);
-bool queues_reserve_key(const struct key_queues *queues, uint16_t bucket, struct bytes key);
-/* Returns whether the place's key is reserved for an RPC that has arrived earlier. */
-bool queue_is_reserved_before(const struct queue_place *place);
 
 #endif

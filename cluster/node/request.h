@@ -186,11 +186,6 @@ enum err node_stay(struct node *node, struct node_execution *execution,
  * around each RPC; code that runs a command in another way must call it first. It calls no done(). */
 void node_serve_stays(struct node *node);
 bool node_key_is_awaited(const struct node *node, uint16_t bucket, struct bytes key);
-/* False: no key is reserved. */
-bool node_may_reserve_keys(const struct node *node);
-/* Returns whether the key has something for a parked RPC whose origin is busy. No other command may take from the key
- * until that RPC has run; an RPC waits for that with NODE_AWAITS_BUILD. */
-bool node_key_is_reserved(const struct node *node, uint16_t bucket, struct bytes key);
 /* Returns whether any RPC waits for a key that the open transaction writes, in its effects from `first` on. */
 bool node_txn_wakes(const struct node *node, size_t first);
 /* Like node_serve_stays(), during an evaluation that has just committed a transaction with its dedup record. True: the

@@ -98,7 +98,6 @@ struct stay {
     uint64_t named_ns; /* when its origin last sent or renewed it */
     uint16_t bucket;
     uint32_t layout; /* node_bucket_layout() when it began */
-    bool is_postponed; /* commands may be waiting for its turn to pass */
     uint32_t place_count;
     struct queue_place places[];
 };

@@ -216,15 +216,6 @@ static bool awaits_origin(const struct node *node, const struct stay *stay)
         origin_busy_ns(node, stay) > stay->named_ns;
 }
 
-/* It might take from another of its keys what an earlier RPC waits for. */
-static bool would_overtake(const struct stay *stay)
-{
-    for (uint32_t i = 0; i < stay->place_count; i++) {
-        if (queue_is_reserved_before(&stay->places[i])) return true;
-    }
-    return false;
-}
-
 /* False: there is no room. */
 static bool serve(struct node *node, struct queue_place *place)
 {
@@ -234,10 +225,7 @@ static bool serve(struct node *node, struct queue_place *place)
         dismiss(node, stay);
         return true;
     }
-    bool was_postponed = stay->is_postponed;
-    stay->is_postponed = awaits_origin(node, stay) || would_overtake(stay);
-    if (was_postponed && !stay->is_postponed) node_wake(node, NODE_AWAITS_BUILD);
-    if (stay->is_postponed) {
+    if (awaits_origin(node, stay)) {
         queue_postpone(&node->stays.queues, place, (uint64_t)node->now_ms);
         return true;
     }
@@ -276,16 +264,6 @@ void node_serve_stays(struct node *node)
 bool node_key_is_awaited(const struct node *node, uint16_t bucket, struct bytes key)
 {
     return node->stays.count > 0 && queues_have_key(&node->stays.queues, bucket, key);
-}
-
-bool node_may_reserve_keys(const struct node *node)
-{
-    return node->stays.queues.timed.count + node->stays.queues.ready.count > 0;
-}
-
-bool node_key_is_reserved(const struct node *node, uint16_t bucket, struct bytes key)
-{
-    return queues_reserve_key(&node->stays.queues, bucket, key);
 }
 
 bool node_txn_wakes(const struct node *node, size_t first)

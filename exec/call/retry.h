@@ -13,7 +13,7 @@ enum __attribute__((packed)) retry_reason {
     RETRY_QUOTA, /* the bucket's quota has yet to grant space, or to evict keys */
     RETRY_DISK, /* client->disk_read fetches a key or a page */
     RETRY_LAYOUT, /* the bucket is closed, or is being gathered */
-    RETRY_BUILD, /* a large result is being built (exec/call/build.h), or node_key_is_reserved() */
+    RETRY_BUILD, /* a large result is being built (exec/call/build.h) */
     RETRY_ORDER, /* earlier commands of the client must finish first */
     RETRY_METADATA, /* this node has yet to learn the cluster version, a bucket, a cursor or the like */
     RETRY_LEASE, /* a lease on a key or on the script catalog is held elsewhere */

@@ -373,35 +373,6 @@ static struct plan check_counted(const struct call *call, const struct needs *ne
     return plan_wait(RETRY_TIME);
 }
 
-static bool takes_reserved(const struct node *node, uint16_t bucket, const struct command *command,
-    uint32_t argc, const struct bytes *argv)
-{
-    struct key_list keys;
-    if (!command_has(command, COMMAND_WRITE) || !command_keys(command, argc, argv, &keys))
-        return false;
-    for (uint32_t i = 0; i < keys.count; i++) {
-        bool takes = (key_list_access(&keys, i) & ACCESS_READ_WRITE) == ACCESS_READ_WRITE;
-        if (takes && node_key_is_reserved(node, bucket, key_list_at(&keys, i))) return true;
-    }
-    return false;
-}
-
-/* No command overtakes a blocked client whose node is busy. The queues keep the order of those that are parked. */
-static struct plan check_reserved(const struct call *call)
-{
-    struct node_execution *execution = call->execution;
-    if (execution != NULL && (execution->stay != NULL || execution->over))
-        return plan_of(PLAN_PASS);
-    bool waits = takes_reserved(call->node, call->bucket, call->command, call->argc, call->argv);
-    QUEUE_EACH (call->client, queued) {
-        if (waits || !command_has(call->command, COMMAND_EXEC)) break;
-        waits =
-            takes_reserved(call->node, queued->bucket, queued->command, queued->argc, queued->argv);
-    }
-    if (waits && execution != NULL) execution->awaits = NODE_AWAITS_BUILD;
-    return plan_wait_if(waits, RETRY_BUILD);
-}
-
 /* Checks that this node has all that it needs for its own part of a plan. */
 static inline __attribute__((always_inline)) struct plan check_ready(struct call *call,
     const struct origin *origin, const struct needs *needs, enum plan_action action)
@@ -414,7 +385,6 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
     if (runs) {
         PLAN_TRY(
             plan_wait_if(builds_of(call->host)->all.count > 0 && !builds_allow(call), RETRY_BUILD));
-        if (node_may_reserve_keys(call->node)) PLAN_TRY(check_reserved(call));
         if (call->command->hooks != NULL ||
             command_has(call->command, COMMAND_WRAPS | COMMAND_EXEC))
             PLAN_TRY(dispatch_prepare(call));

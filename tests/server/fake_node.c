@@ -736,18 +736,6 @@ bool node_key_is_awaited(const struct node *node, uint16_t bucket, struct bytes 
     return false;
 }
 
-bool node_may_reserve_keys(const struct node *node)
-{
-    (void)node;
-    return false;
-}
-
-bool node_key_is_reserved(const struct node *node, uint16_t bucket, struct bytes key)
-{
-    (void)node, (void)bucket, (void)key;
-    return false;
-}
-
 bool node_txn_wakes(const struct node *node, size_t first)
 {
     (void)node, (void)first;

@@ -37,9 +37,9 @@ def blocked(node: Node) -> int:
         return int(client.must("INFO", "clients").split(b"blocked_clients:")[1].split()[0])
 
 
-def block(node: Node, client: Client, *keys: str) -> Client:
+def block(node: Node, client: Client, key: str) -> Client:
     before = blocked(node)
-    client.send("BRPOP", *keys, 0)
+    client.send("BRPOP", key, 0)
     eventually(lambda: blocked(node) == before + 1, what="the client is blocked")
     return client
 
@@ -161,29 +161,15 @@ def test_the_waiters_of_a_busy_follower_keep_their_place_unless_they_leave() -> 
             check([first.read()[1], second.read()[1], producer.must("RPOP", "jobs")] == [b"1", b"2", b"3"])
 
 
-def test_no_pop_overtakes_the_waiter_of_a_busy_follower() -> None:
-    undeclared = ("EVAL", "return redis.call('RPOP', 'jobs')", 0)
-    pops: list[list[tuple[Any, ...]]] = [
-        [("RPOP", "jobs")], [("GET", "k"), ("LMPOP", 1, "jobs", "RIGHT")], [("RPOPLPUSH", "jobs", "taken")], [undeclared],
-        [("MULTI",), ("RPOP", "jobs"), ("EXEC",)], [("BRPOP", "jobs", 0.01)]]
+def test_a_new_pop_does_not_wait_for_a_busy_follower() -> None:
+    """Its client might give up meanwhile, and the job would be lost."""
     with Cluster(args=KEEP_LEADER) as cluster:
         leader, near, far = roles(cluster)
-        first, of_two, second = near.client(), far.client(), far.client()
-        block(near, first, "jobs")
-        block(far, of_two, "jobs", "other")
-        block(far, second, "jobs")
-        thieves = [(node.client(), commands) for node in (leader, far) for commands in pops]
-        with leader.client() as producer:
-            with busy(near, is_follower=True):
-                producer.must_all([("LPUSH", "jobs", 1, 2), ("LPUSH", "other", 0), ("LPUSH", "jobs", 3)])
-                for thief, commands in thieves:
-                    for command in commands:
-                        thief.send(*command)
-                time.sleep(2.5)  # longer than the deadline of an RPC
-                check(producer.must("LLEN", "jobs") == 3)
-            check([waiter.read()[1] for waiter in (first, of_two, second)] == [b"1", b"2", b"3"])
-        got = [[thief.read() for _ in commands][-1] for thief, commands in thieves]
-        check(all(reply in (None, [None]) for reply in got), got)
+        waiter = block(near, near.client(), "jobs")
+        with busy(near, is_follower=True):
+            leader.client().must("LPUSH", "jobs", 1, 2, 3)
+            check([node.client().must("RPOP", "jobs") for node in (leader, far)] == [b"1", b"2"])
+        check(waiter.read() == [b"jobs", b"3"])
 
 
 def leases_keep_their_order(cluster: Cluster, near: Node) -> None:
@@ -282,24 +268,6 @@ def test_nothing_is_popped_for_a_node_that_was_cut_off_during_the_script() -> No
             unreachable.close()
             check(runner.read() is None)
             check(second.read() == [b"jobs", b"job"])
-
-
-@labels("long")
-def test_a_key_is_not_reserved_for_a_busy_node_that_is_cut_off() -> None:
-    if not can_cut():
-        return
-    with Cluster(links=True, args=KEEP_LEADER) as cluster:
-        leader, near, far = roles(cluster)
-        first, second = (block(node, node.client(), "jobs") for node in (near, far))
-        with leader.client() as producer, far.client() as thief:
-            with busy(near, is_follower=True):
-                producer.must("LPUSH", "jobs", 1)
-                thief.send("RPOP", "jobs")
-                cluster.isolate(near)
-                check([second.read(), thief.read()] == [[b"jobs", b"1"], None])
-                cluster.heal()
-            producer.must("LPUSH", "jobs", 2)
-            check(first.read() == [b"jobs", b"2"])
 
 
 @labels("long", "disk")
