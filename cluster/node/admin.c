@@ -78,12 +78,14 @@ bool membership_execute(
     } else if (!node_serves(node, META_RANGE)) {
         /* all else is decided by range 0's leader: a peer that has sent it to another range is wrong */
         reply_text(reply, false, "the leader of range 0 has just changed; try again");
+    } else if (what != NODE_MOVES_CHANGE && what != NODE_BACKUP_VERIFIED) {
+        return execute_on_member(node, what, name, reply, ticket_out);
+    } else if (node_admit(node, MOVE_SETTINGS_SIZE) == ERR_AGAIN) {
+        return false; /* it waits like any other write */
     } else if (what == NODE_MOVES_CHANGE) {
         *ticket_out = moving_execute(node, name, reply);
-    } else if (what == NODE_BACKUP_VERIFIED) {
-        *ticket_out = last_backup_execute(node, name, reply);
     } else {
-        return execute_on_member(node, what, name, reply, ticket_out);
+        *ticket_out = last_backup_execute(node, name, reply);
     }
     return true;
 }
