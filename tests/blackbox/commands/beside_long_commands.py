@@ -381,7 +381,7 @@ def test_http_waits_through_several_scripts() -> None:
         check(status == 201, status, body)
 
 
-@labels("long")
+@labels("long", "serial")
 def test_a_large_table_causes_no_election() -> None:
     with Cluster(args=[*KEEP_LEADER, "--script-memory", "2GiB"]) as cluster:
         leader, near, _ = roles(cluster)

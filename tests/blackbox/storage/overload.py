@@ -161,6 +161,10 @@ def test_a_restore_is_slowed_like_a_client() -> None:
 def test_the_memory_of_a_burst_goes_back_to_the_kernel() -> None:
     """The cached scripts lie between the clients' buffers, so the heap cannot shrink from its end."""
     with Node() as node:
+        for client in [node.client() for _ in range(6)]:  # each I/O thread keeps its 8 MiB of receive buffers
+            with client:
+                for _ in range(100):
+                    client.must("EXISTS", *[b"x" * 1000] * 100)
         before, clients = anonymous_mib(node), [node.client() for _ in range(800)]
         for number, client in enumerate(clients):
             client.must_all([("SCRIPT", "LOAD", f"return {number}" + " " * 2000), ("MULTI",), ("ECHO", b"x" * 100000)])
