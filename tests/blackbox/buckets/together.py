@@ -35,14 +35,15 @@ def use_as_one_redis(client, other):
     check(client.cmd("MSETNX", *[word for key in KEYS for word in (key, key)]) == 1)
     check(client.cmd("RENAME", "key0", "renamed") == "OK" and other.cmd("GET", "renamed") == b"key0")
     check(client.cmd("COPY", "renamed", "key0") == 1)
-    check(client.cmd("DURAMEN.ONCE", "c%d" % client.socket.getsockname()[1], 1, "DEL", "renamed", "none") == 1)
+    check(client.cmd("DURAMEN.ONCE", os.urandom(8).hex(), 1, "DEL", "renamed", "none") == 1)
     for changed in (None, "key7", "absent"):
         client.must("WATCH", "absent", *KEYS)
         if changed:
             check(transact(other, ("SET", changed, changed), ("DEL", "absent"))[0] == "OK")
         check(transact(client, ("INCR", "a"), ("INCR", "b"), ("DEL", "a", "b")) == (None if changed else [1, 1, 2]))
     wanted = sorted(key.encode() for key in KEYS)
-    check(client.cmd("DBSIZE") == 20 and sorted(client.cmd("KEYS", "*")) == wanted and client.cmd("RANDOMKEY") in wanted)
+    size, names, drawn = client.cmd("DBSIZE"), client.must("KEYS", "*"), client.cmd("RANDOMKEY")
+    check(size == 20 and sorted(names) == wanted and drawn in wanted, size, names, drawn)
     cursor, found = client.must("SCAN", 0, "COUNT", 3)
     while cursor != b"0":
         cursor, more = client.must("SCAN", cursor, "COUNT", 3)
