@@ -410,7 +410,8 @@ void workers_turn(struct machine *machine)
         struct worker *worker = &all->at[i];
         if (worker->machine != machine->index) continue;
         if (worker->asks) connection_retry(worker->connection);
-        if (cluster->now_ns < worker->next_ns) continue;
+        /* during a long command it may have moved on */
+        if (worker->machine != machine->index || cluster->now_ns < worker->next_ns) continue;
         worker->next_ns =
             cluster->now_ns + prng_below(&all->prng, (uint64_t)THINK_MS * MILLISECOND);
         (worker->asks ? disturb : act)(all, worker);
