@@ -56,7 +56,8 @@ struct worker {
     bool asks; /* it has no answer yet */
     bool unblocked;
     uint64_t next_ns, asked_ns;
-    uint64_t blocked_ns, blocked_term; /* when it was first seen to be blocked; 0: not yet */
+    uint64_t blocked_ns; /* when it was first seen to be blocked; 0: not yet */
+    uint64_t sent_term; /* no leader of an earlier term can have parked its pop */
     uint32_t first, count; /* a producer's elements of the command that is answered next */
     uint32_t pipelined; /* commands behind that one, each with one element */
     uint32_t ask, timeout_ms;
@@ -125,15 +126,15 @@ static uint32_t count_asking(const struct workers *all, bool producers)
     return count;
 }
 
-/* The highest that any machine knows. */
+/* The lowest that any replica knows. */
 static uint64_t term_of_list(const struct workers *all)
 {
-    uint64_t term = 0;
+    uint64_t term = UINT64_MAX;
     for (unsigned i = 0; i < all->cluster->machine_count; i++) {
         const struct node *node = all->cluster->machines[i].node;
         if (node == NULL) continue;
         uint64_t own = node_term(node, node_range_of(node, BUCKET, bytes_of_text(all->list)));
-        if (own > term) term = own;
+        if (own != 0 && own < term) term = own;
     }
     return term;
 }
@@ -195,6 +196,7 @@ static void pop(struct workers *all, struct worker *worker, uint32_t timeout_ms)
     worker->timeout_ms = timeout_ms;
     worker->last = 0;
     worker->blocked_ns = 0;
+    worker->sent_term = term_of_list(all);
     struct ask *ask = ARRAY_ADD(&all->asks);
     ASSERT(ask != NULL);
     *ask = (struct ask){.sent_ns = all->cluster->now_ns};
@@ -301,7 +303,7 @@ static void check_pop(struct workers *all, const struct call *call, const struct
         const struct worker *other = &all->at[i];
         if (other->asks && other->timeout_ms == 0 && !all->asks.at[other->ask].served &&
             other->blocked_ns != 0 && other->blocked_ns < ask->sent_ns &&
-            other->blocked_term == term_of_list(all))
+            other->sent_term == node_term(call->node, call->range))
             sim_cluster_violation(cluster, "worker %u was overtaken by a later one", i);
     }
 }
@@ -425,10 +427,8 @@ void workers_turn_end(struct machine *machine)
     for (unsigned i = 0; all != NULL && i < CLIENTS; i++) {
         struct worker *worker = &all->at[i];
         if (worker->machine != machine->index || !worker->asks) continue;
-        if (worker->connection->has_waited && worker->blocked_ns == 0) {
+        if (worker->connection->has_waited && worker->blocked_ns == 0)
             worker->blocked_ns = machine->cluster->now_ns;
-            worker->blocked_term = term_of_list(all);
-        }
         connection_release(worker->connection);
         while (worker->asks && connection_take(worker->connection, &answer))
             take(all, worker, answer);
