@@ -197,6 +197,19 @@ static bool check_bounds(const struct option_spec *spec, struct option_value *va
                                           : "");
 }
 
+static bool is_version(const char *text)
+{
+    for (int part = 0; part < 3; part++) {
+        size_t size = strcspn(text, ".");
+        uint64_t number;
+        if (size > 3 || !bytes_decimal(bytes_of(text, size), UINT8_MAX, &number) ||
+            text[size] != (part < 2 ? '.' : '\0'))
+            return false;
+        text += size + (part < 2);
+    }
+    return true;
+}
+
 static bool parse_time(const struct option_spec *spec, const char *text, struct option_value *value)
 {
     bool off = strcmp(text, "off") == 0;
@@ -250,6 +263,12 @@ bool option_parse(const struct option_spec *spec, const char *text, struct optio
     case OPTION_LETTERS:
         return text[strspn(text, spec->words)] == '\0' ||
             advise(value, "write letters out of %s", spec->words);
+    case OPTION_MODE:
+        return (text[strspn(text, "01234567")] == '\0' && strlen(text) <= 4 &&
+                   strtoul(text, NULL, 8) <= 0777) ||
+            advise(value, "write permissions in octal, such as 770");
+    case OPTION_VERSION:
+        return is_version(text) || advise(value, "write three numbers up to 255, such as 7.4.0");
     case OPTION_WORD:
     case OPTION_CHOICE:
         *number = (uint64_t)option_word(spec->words, text);

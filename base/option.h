@@ -18,6 +18,8 @@ enum option_kind {
     OPTION_DESTINATION, /* "host:port" that can be connected to */
     OPTION_ADDRESSES, /* separated by commas, never "off" */
     OPTION_LETTERS, /* any of those in `words` */
+    OPTION_MODE, /* file permissions in octal */
+    OPTION_VERSION, /* X.Y.Z, each up to 255 */
     OPTION_WORD, /* one of `words` */
     /* the field is a bool, an enum or an unsigned number of any width */
     OPTION_SWITCH, /* yes or no; the flag alone is yes */

@@ -108,6 +108,7 @@ enum { META_BUCKET = 0, MEMBER_BUCKET = 1 };
     KEY(META_LEVEL_KEY, level, MEMBER, COPY, SKIP, 5) /* the cluster's protocol level */ \
     KEY(META_PLACEMENT_KEY, placement, MEMBER, SKIP, SKIP, 2) /* the replicas of each range */ \
     KEY(META_MOVES_KEY, moves, MEMBER, COPY, SKIP, 2) /* settings for moving replicas */ \
+    KEY(META_MASTER_KEY, master, MEMBER, SKIP, SKIP, 2) /* the member that Sentinels name */ \
     KEY(META_BACKUP_KEY, backup, MEMBER, SKIP, SKIP, 2) /* the last backup */ \
     KEY(META_RESTORABLE_KEY, restorable, MEMBER, SKIP, SKIP, 2) /* a continuous backup's newest moment */
 

@@ -44,6 +44,8 @@ static const struct {
     {"serve|config", "rep|repl", "replicas"},
     {"serve|config", "ac|acc|acce|accep|accept|accept-", "accept-loss"},
     {"serve|config", "da|dat", "data"},
+    {"serve|config", "sen|sent|senti|sentin|sentine|sentinel|sentinel-", "sentinel-names"},
+    {"serve|config", "red|redi|redis|redis-", "redis-cluster"},
     {"serve|config", "f|fo", "forget-after"},
     {"bench", "m", "memory"},
     {NULL, "m", "mode"},

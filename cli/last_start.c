@@ -22,7 +22,7 @@
 static const char never[] = "data|config|join|join-timeout|name|ranges|accept-loss|rescue|"
                             "accept-older-copy|enable-debug-command|seccomp|core-dumps";
 static const char of_tls_ports[] = "tls-cert|tls-key|tls-ca|tls-clients";
-static const char for_clients[] = "listen|http|tls-listen|tls-http";
+static const char for_clients[] = "listen|http|tls-listen|tls-http|sentinel-listen";
 static const char passwords[] = "requirepass|password-file";
 
 #define AFRESH "give --listen, --http and --peer, and nothing is taken from the last start"
@@ -106,6 +106,8 @@ static bool is_overruled(const struct config *config, const struct memory *memor
     if (is_among("advertise-peer", memory->index)) return is_given_anew(config, "peer");
     if (is_among("advertise-resp", memory->index)) return is_given_anew(config, "listen");
     if (is_among("advertise-http", memory->index)) return is_given_anew(config, "http");
+    if (is_among("advertise-sentinel", memory->index))
+        return is_given_anew(config, "sentinel-listen");
     if (is_among(passwords, memory->index)) {
         return config->password != NULL || config->password_file != NULL ||
             (server->rescue && memory->text == NULL);
@@ -128,7 +130,8 @@ static bool is_usable(const char *data, const struct memory *memory, bool foreig
             data, setting->name,
             memory->text == NULL ? "could not be remembered"
                                  : "is not taken from a data directory that another user owns");
-    } else if (setting->kind == OPTION_PATH && access(memory->text, F_OK) != 0) {
+    } else if (setting->kind == OPTION_PATH && !is_among("unixsocket", memory->index) &&
+        access(memory->text, F_OK) != 0) {
         cli_complain("%s last served with --%s %s (%m); give the path that it has now, or to serve "
                      "without it " AFRESH,
             data, setting->name, memory->text);

@@ -15,7 +15,7 @@ layer(server_redis
   SOURCES redis/accept.c redis/batch.c redis/conn.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/tracking.c
           redis/session_input.c redis/session_memory.c redis/session_output.c redis/session_timeouts.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
-          redis/command_sentinel.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
+          redis/command_sentinel.c redis/sentinel.c redis/sentinel_events.c redis/probes.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
           redis/command_page.c redis/command_sync.c redis/command_tracking.c redis/command_pause.c redis/command_client_list.c
   USES server_observe commands)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/rights.c http/commands.c http/outcome.c
@@ -26,4 +26,4 @@ file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT
   ${PROJECT_SOURCE_DIR}/web/*.css ${PROJECT_SOURCE_DIR}/web/*.svg)
 set_property(SOURCE ../web/assets.c PROPERTY OBJECT_DEPENDS "${web_files}")
 set_property(SOURCE ../web/assets.c PROPERTY COMPILE_DEFINITIONS WEB_FOLDER="${PROJECT_SOURCE_DIR}/web")
-layer(server_lib SOURCES server.c turn.c busy.c shutdown.c address.c tls_ports.c reload.c peer.c peer_streams.c seeds.c rejoin.c wal_ends.c opening.c process.c seccomp.c USES PkgConfig::SECCOMP server_redis server_http cluster_net)
+layer(server_lib SOURCES server.c turn.c busy.c shutdown.c address.c tls_ports.c unix_socket.c reload.c peer.c peer_streams.c seeds.c rejoin.c wal_ends.c opening.c process.c seccomp.c USES PkgConfig::SECCOMP server_redis server_http cluster_net)

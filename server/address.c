@@ -134,7 +134,7 @@ int address_bind(struct server *server, const char *flag, const char *text, bool
         code = SERVER_FAIL(EXIT_USAGE,
             "--%s %s can be reached from other machines without TLS, which --require-tls forbids: "
             "set it to off or to 127.0.0.1, and serve others with --tls-%s",
-            flag, text, flag);
+            flag, text, strcmp(flag, "http") == 0 ? flag : "listen");
     } else if (!loopback && config->rescue) {
         code = SERVER_FAIL(EXIT_USAGE,
             "--%s %s can be reached from other machines, which --rescue forbids: set it to off or "
@@ -229,7 +229,8 @@ int address_refuse_same(const struct server *server)
         {"listen", tls != NULL && tls->resp.shared ? "off" : server->resp_text},
         {"http", tls != NULL && tls->http.shared ? "off" : server->http_text},
         {"tls-listen", tls != NULL ? tls->resp.text : "off"},
-        {"tls-http", tls != NULL ? tls->http.text : "off"}, {"peer", server->peer_text}};
+        {"tls-http", tls != NULL ? tls->http.text : "off"}, {"peer", server->peer_text},
+        {"sentinel-listen", server->sentinel_text}};
     for (size_t i = 0; i < sizeof ports / sizeof *ports; i++) {
         for (size_t j = 0; j < i; j++) {
             if (!overlap(ports[j][1], ports[i][1])) continue;

@@ -223,6 +223,21 @@ static void advertise(const struct server *server, const char *setting, const st
     }
 }
 
+/* Without an advertised address of its own, the Sentinel port keeps its number on the host of advertise-resp. */
+static void name_sentinel(const struct server *server, char out[MEMBERS_ADDRESS_MAX])
+{
+    const struct server_config *config = &server->config;
+    const char *resp = config->advertise_resp;
+    if (address_is_off(server->sentinel_text)) return;
+    if (config->advertise_sentinel != NULL) {
+        snprintf(out, MEMBERS_ADDRESS_MAX, "%s", config->advertise_sentinel);
+    } else if (resp != NULL && !address_has_name(resp)) {
+        snprintf(out, MEMBERS_ADDRESS_MAX, "%.*s%s", (int)(strrchr(resp, ':') - resp), resp, strrchr(server->sentinel_text, ':'));
+    } else {
+        announce(server, resp != NULL ? resp : config->sentinel_listen, server->sentinel_text, MEMBERS_ADDRESS_MAX, out);
+    }
+}
+
 void peer_name_addresses(struct server *server)
 {
     const struct server_config *config = &server->config;
@@ -239,6 +254,7 @@ void peer_name_addresses(struct server *server)
     announce_tls(server, config->tls_http, http, out->tls_http);
     advertise(server, config->advertise_resp, resp, out->resp, out->tls_resp);
     advertise(server, config->advertise_http, http, out->http, out->tls_http);
+    name_sentinel(server, out->sentinel);
 }
 
 const struct peer_addresses *peer_addresses(const struct server *server)

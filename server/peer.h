@@ -32,6 +32,7 @@ enum { EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_DAMAGED = 3, EXIT_DURABILITY = 4 };
 struct peer_addresses {
     char peer[MEMBERS_ADDRESS_MAX], resp[MEMBERS_ADDRESS_MAX], http[MEMBERS_ADDRESS_MAX];
     char tls_resp[MEMBERS_ADDRESS_MAX], tls_http[MEMBERS_ADDRESS_MAX];
+    char sentinel[MEMBERS_ADDRESS_MAX]; /* "": none */
 };
 /* Fills in these addresses. Call it after all ports are bound. */
 void peer_name_addresses(struct server *server);

@@ -40,6 +40,7 @@
 #include "server/opening.h"
 #include "server/peer.h"
 #include "server/redis/command.h"
+#include "server/redis/sentinel.h"
 #include "server/rejoin.h"
 #include "server/reload.h"
 #include "server/security/audit.h"
@@ -48,6 +49,7 @@
 #include "server/shutdown.h"
 #include "server/tls_ports.h"
 #include "server/turn.h"
+#include "server/unix_socket.h"
 #include "server/wal_ends.h"
 
 /* A node's life: opens everything in order, runs the loop, closes in reverse. */
@@ -73,18 +75,30 @@ static int bind_all(struct server *server)
     if (code == 0 && (tls == NULL || !tls->http.shared))
         code = address_bind(server, "http", config->http, true, &server->http_fd, &bound,
             server->http_text, sizeof server->http_text);
+    if (code == 0 && (tls == NULL || tls->sentinel_fd < 0))
+        code = address_bind(server, "sentinel-listen", config->sentinel_listen, true, &server->sentinel_fd, &bound,
+            server->sentinel_text, sizeof server->sentinel_text);
     if (code == 0) code = peer_open(server);
     if (code == 0) peer_name_addresses(server);
     return code == 0 ? address_refuse_same(server) : code;
 }
 
+static int listen_for_resp(struct server *server, int fd, loop_accept_fn *take, const char *flag, const char *address)
+{
+    if (fd < 0 || (listen(fd, LISTEN_BACKLOG) == 0 && loop_listen(server->loop, fd, take, server) == OK))
+        return 0;
+    return SERVER_FAIL(EXIT_FAILED, "--%s %s cannot be listened on: %m; choose another port", flag, address);
+}
+
 static int start_listening(struct server *server)
 {
-    if (server->listen_fd >= 0 &&
-        (listen(server->listen_fd, LISTEN_BACKLOG) != 0 ||
-            loop_listen(server->loop, server->listen_fd, session_take, server) != OK))
-        return SERVER_FAIL(EXIT_FAILED,
-            "--listen %s cannot be listened on: %m; choose another port", server->config.listen);
+    const struct server_config *config = &server->config;
+    int code = listen_for_resp(server, server->listen_fd, session_take, "listen", config->listen);
+    if (code == 0)
+        code = listen_for_resp(server, server->sentinel_fd, session_take_for_sentinel, "sentinel-listen", config->sentinel_listen);
+    if (code == 0) code = unix_socket_bind(server);
+    if (code == 0) code = listen_for_resp(server, server->unix_fd, session_take, "unixsocket", config->unixsocket);
+    if (code != 0) return code;
     if (server->http_fd >= 0 &&
         (listen(server->http_fd, LISTEN_BACKLOG) != 0 || http_open(server, server->http_fd) != OK))
         return SERVER_FAIL(EXIT_FAILED, "--http %s cannot be served: %m; choose another port",
@@ -272,6 +286,7 @@ static struct node_config node_config_of(
         .http = peer_addresses(server)->http,
         .tls_resp = peer_addresses(server)->tls_resp,
         .tls_http = peer_addresses(server)->tls_http,
+        .sentinel = peer_addresses(server)->sentinel,
         .zone = config->zone,
         .weight = (uint16_t)config->weight,
         .replace_after_s = config->replace_after_s,
@@ -407,7 +422,8 @@ static void print_ready(const struct server *server)
     const char *const addresses[][3] = {{"resp", "resp", server->resp_text},
         {"http", "http", server->http_text}, {"peer", "peer", server->peer_text},
         {"tls-resp", "tls_resp", tls != NULL ? tls->resp.text : "off"},
-        {"tls-http", "tls_http", tls != NULL ? tls->http.text : "off"}};
+        {"tls-http", "tls_http", tls != NULL ? tls->http.text : "off"},
+        {"sentinel", "sentinel", server->sentinel_text}};
     struct buffer line = {0};
     output_begin_stream();
     if (output_json()) {
@@ -422,6 +438,7 @@ static void print_ready(const struct server *server)
         buffer_printf(&line, "ready");
         for (size_t i = 0; i < (tls != NULL ? 5u : 3u); i++)
             buffer_printf(&line, " %s=%s", addresses[i][0], addresses[i][2]);
+        if (!address_is_off(server->sentinel_text)) buffer_printf(&line, " sentinel=%s", server->sentinel_text);
         buffer_printf(&line, "\n");
     }
     output_save("-", &line);
@@ -482,6 +499,7 @@ static void close_all(struct server *server, bool checkpoint)
     timeline_close(server->timeline);
     slowlog_trim(server, 0);
     activity_close(server);
+    sentinel_close(server);
     if (server->command_stats != NULL) {
         uint32_t count;
         command_table(&count);
@@ -490,6 +508,8 @@ static void close_all(struct server *server, bool checkpoint)
         free(server->command_stats);
     }
     if (server->listen_fd >= 0) close(server->listen_fd);
+    if (server->sentinel_fd >= 0) close(server->sentinel_fd);
+    unix_socket_close(server);
     if (server->http_fd >= 0) close(server->http_fd);
     if (server->signal_fd >= 0) close(server->signal_fd);
     disk_close(&server->io.disk);
@@ -538,6 +558,7 @@ static int run_once(struct server_config *config, struct process *process)
     server->io.clock = clock_real();
     server->heap = huge_heap_begin();
     server->listen_fd = server->http_fd = server->signal_fd = -1;
+    server->sentinel_fd = server->unix_fd = -1;
     server->reload = server_reload;
     set_limits(server);
 

@@ -14,6 +14,7 @@
 #include "server/redis/session.h"
 #include "server/reload.h"
 #include "server/tls_ports.h"
+#include "server/unix_socket.h"
 
 /* Signals come through a descriptor that the loop watches, so they need no global state. The first
  * SIGTERM or SIGINT stops accepting, hands over what this node leads while it still answers, then stops parsing, sends
@@ -94,12 +95,20 @@ void shutdown_turn_end(struct server *server)
     if (node_running_ns(server->node) >= server->shutdown.exit_by_ns) exit_with_open_connections();
 }
 
+static void close_listener(struct server *server, int *fd)
+{
+    if (*fd < 0) return;
+    loop_unwatch(server->loop, *fd);
+    close(*fd);
+    *fd = -1;
+}
+
 void shutdown_stop_listening(struct server *server)
 {
-    if (server->listen_fd < 0) return;
-    loop_unwatch(server->loop, server->listen_fd);
-    close(server->listen_fd);
-    server->listen_fd = -1;
+    close_listener(server, &server->listen_fd);
+    close_listener(server, &server->sentinel_fd);
+    if (server->unix_fd >= 0) loop_unwatch(server->loop, server->unix_fd);
+    unix_socket_close(server);
 }
 
 static void begin_to_stop(struct server *server)

@@ -51,6 +51,25 @@ static int bind_port(struct server *server, struct tls_port *port, const char *f
     return code;
 }
 
+/* The Sentinel port takes plaintext only from those who may use plaintext for RESP too. */
+static int bind_sentinel(struct server *server)
+{
+    const struct server_config *config = &server->config;
+    struct server_tls *tls = server->tls;
+    struct sockaddr_storage bound;
+    bool is_local = false, is_resp_local = false, is_wildcard;
+    bool plain = !address_is_off(config->listen) && !config->require_tls;
+    if (address_is_off(config->sentinel_listen) || address_is_off(config->tls_listen)) return 0;
+    int code = address_check("sentinel-listen", config->sentinel_listen, &is_local, &is_wildcard);
+    if (code == 0 && plain)
+        code = address_check("listen", config->listen, &is_resp_local, &is_wildcard);
+    if (code != 0) return code;
+    tls->sentinel_takes_plain = plain && (is_local || !is_resp_local);
+    return address_bind(server, "sentinel-listen", config->sentinel_listen,
+        tls->sentinel_takes_plain, &tls->sentinel_fd, &bound, server->sentinel_text,
+        sizeof server->sentinel_text);
+}
+
 int tls_ports_open(struct server *server)
 {
     const struct server_config *config = &server->config;
@@ -58,13 +77,14 @@ int tls_ports_open(struct server *server)
     if (!server_config_has_tls(config)) return 0;
     struct server_tls *tls = server->tls = calloc(1, sizeof *tls);
     if (tls == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
-    tls->resp.fd = tls->http.fd = -1;
+    tls->resp.fd = tls->http.fd = tls->sentinel_fd = -1;
     struct tls_rules rules = {
         .clients = config->tls_ca == NULL ? TLS_CLIENTS_UNASKED : TLS_CLIENTS_OPTIONAL};
     if (config->tls_clients_required) rules.clients = TLS_CLIENTS_REQUIRED;
     if (!server_tls_load(server, rules, true, detail)) return SERVER_FAIL(EXIT_USAGE, "%s", detail);
     int code = bind_port(
         server, &tls->resp, "tls-listen", config->tls_listen, config->listen, server->resp_text);
+    if (code == 0) code = bind_sentinel(server);
     if (code != 0) return code;
     return bind_port(
         server, &tls->http, "tls-http", config->tls_http, config->http, server->http_text);
@@ -90,6 +110,10 @@ int tls_ports_listen(struct server *server)
         return SERVER_FAIL(
             EXIT_FAILED, "--tls-listen %s cannot be listened on: %m", tls->resp.text);
     }
+    if (tls->sentinel_fd >= 0 && listen(tls->sentinel_fd, SOMAXCONN) != 0) {
+        return SERVER_FAIL(
+            EXIT_FAILED, "--sentinel-listen %s cannot be listened on: %m", server->sentinel_text);
+    }
     if (tls->http.fd >= 0 &&
         (listen(tls->http.fd, SOMAXCONN) != 0 ||
             (server->http == NULL && http_open(server, -1) != OK)))
@@ -100,6 +124,8 @@ int tls_ports_listen(struct server *server)
             {
                 {tls->resp.fd, takes_plain(server, &tls->resp), NULL, session_take, server},
                 {tls->http.fd, takes_plain(server, &tls->http), http_refusal, http_take, server},
+                {tls->sentinel_fd, tls->sentinel_takes_plain, NULL, session_take_for_sentinel,
+                    server},
             },
         .source = server_source,
         .visitors_max = server->handshakes_max,
@@ -187,8 +213,9 @@ void tls_ports_stop(struct server *server)
     if (tls->gate != NULL) gate_close(tls->gate);
     if (tls->resp.fd >= 0) close(tls->resp.fd);
     if (tls->http.fd >= 0) close(tls->http.fd);
+    if (tls->sentinel_fd >= 0) close(tls->sentinel_fd);
     tls->gate = NULL;
-    tls->resp.fd = tls->http.fd = -1;
+    tls->resp.fd = tls->http.fd = tls->sentinel_fd = -1;
 }
 
 void tls_ports_close(struct server *server)

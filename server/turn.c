@@ -13,6 +13,7 @@
 #include "server/peer.h"
 #include "server/peer_streams.h"
 #include "server/redis/batch.h"
+#include "server/redis/sentinel.h"
 #include "server/rejoin.h"
 #include "server/security/audit.h"
 #include "server/security/login.h"
@@ -188,6 +189,7 @@ static void on_tick(void *ctx)
     poll_node(server);
     node_tick(server->node);
     node_idle(server->node);
+    sentinel_tick(server);
     sessions_retry(server);
     shutdown_hand_over(server);
     if (is_due(server, &server->second_ns, 1000)) {

@@ -105,6 +105,7 @@ static void tick(struct sim_cluster *cluster, uint64_t *ticks)
         next_event(cluster, until);
     nemesis_step(cluster);
     monitor_look(cluster);
+    masters_look(cluster);
     if (cluster->expiry != NULL) expiry_look_at_clocks(cluster->expiry);
     if (++*ticks % TEND_STEPS != 0) return;
     nemesis_tend(cluster);
@@ -218,6 +219,17 @@ static void demand_users(struct sim_cluster *cluster)
     while (going(cluster) && !operators_done(cluster->operators, why, sizeof why)) {
         tick(cluster, &ticks);
         if (ticks * 10 > QUIET_MS) stuck(cluster, "the nodes do not agree on the users", why);
+    }
+}
+
+static void demand_master(struct sim_cluster *cluster)
+{
+    enum { AGREED_MS = 5000 };
+    uint64_t ticks = 0;
+    char why[200];
+    while (going(cluster) && !masters_agree(cluster, why, sizeof why)) {
+        tick(cluster, &ticks);
+        if (ticks * 10 > AGREED_MS) stuck(cluster, "the Sentinels do not name one master", why);
     }
 }
 
@@ -624,6 +636,7 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     if (cluster->workers != NULL) workers_enter(cluster->workers, WORKERS_SERVE);
     demand_writes(cluster);
     run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after the faults");
+    demand_master(cluster);
     demand_layouts(cluster);
     demand_elements(cluster);
     demand_actors(cluster);

@@ -188,6 +188,19 @@ struct monitor {
     uint64_t unwell_ns[MACHINES_MAX]; /* each was among them last */
 };
 
+/* sim_master.c */
+struct masters {
+    uint16_t number; /* of the newest master that any node has named, */
+    uint64_t epoch, since_ns;
+    uint64_t resets;
+    struct master_seen {
+        uint16_t number;
+        uint64_t starts; /* these two identify the machine's process */
+        uint64_t epoch, turn_ns, troubled_ns;
+        uint64_t woke_ns, owed_epoch; /* its last start or pause ended then, in this epoch */
+    } seen[MACHINES_MAX];
+};
+
 struct workload; /* sim_workload.c */
 struct expiry; /* sim_expiry.c */
 struct backups; /* sim_backup.c */
@@ -221,6 +234,7 @@ struct sim_cluster {
     struct nemesis nemesis;
     struct admin admin;
     struct monitor monitor;
+    struct masters masters;
     struct workload *workload;
     struct expiry *expiry; /* NULL: no client writes keys that expire to read them */
     struct watchers *watchers; /* NULL: nobody has a changefeed */
@@ -426,6 +440,13 @@ void operators_process_ends(struct machine *machine);
 void operators_rest(struct operators *all);
 bool operators_done(const struct operators *all, char *why, size_t why_size);
 
+/* ---- sim_master.c: all Sentinels name one master ---- */
+
+/* Call it in each tick. */
+void masters_look(struct sim_cluster *cluster);
+void masters_turn(struct machine *machine);
+bool masters_agree(struct sim_cluster *cluster, char *why, size_t why_size);
+
 /* ---- sim_merge.c: what all nodes write is the same everywhere at last ---- */
 
 /* Never NULL. */
@@ -576,6 +597,8 @@ void nemesis_init(struct sim_cluster *cluster);
 void nemesis_step(struct sim_cluster *cluster);
 /* For `ns`, so many of a million frames vanish. */
 void nemesis_lose_frames(struct sim_cluster *cluster, uint32_t ppm, uint64_t ns);
+/* Returns whether a fault of the network is active, or has happened since the call that set *resets. */
+bool nemesis_troubles_network(const struct sim_cluster *cluster, uint64_t *resets);
 /* Ends all faults and starts what is down. */
 void nemesis_heal(struct sim_cluster *cluster);
 /* Does what an operator would: starts and replaces machines that need it, with or without chaos. */

@@ -786,6 +786,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     backups_turn(machine);
     watchers_turn(machine);
     operators_turn(machine);
+    masters_turn(machine);
     restore_turn(machine);
     tenants_turn(machine);
     collectors_turn(machine);

@@ -182,13 +182,8 @@ static void go_on(struct operators *all, struct admin_client *client, struct byt
 
 static void look_at_network(struct operators *all)
 {
-    const struct sim_cluster *cluster = all->cluster;
-    bool troubled = cluster->result->faults[SIM_FAULT_RESET] != all->resets ||
-        cluster->nemesis.cut_until_ns > cluster->now_ns;
-    for (size_t i = 0; i < sizeof cluster->nemesis.weather_until_ns / sizeof(uint64_t); i++)
-        troubled = troubled || cluster->nemesis.weather_until_ns[i] > cluster->now_ns;
-    all->resets = cluster->result->faults[SIM_FAULT_RESET];
-    if (troubled) all->troubled_ns = cluster->now_ns;
+    if (nemesis_troubles_network(all->cluster, &all->resets))
+        all->troubled_ns = all->cluster->now_ns;
 }
 
 void operators_turn(struct machine *machine)

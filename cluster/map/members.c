@@ -14,7 +14,8 @@ enum { FLAG_JOINED = 1, FLAG_REPLACEABLE = 2 };
 enum { PROGRAM_HEAD = 16 };
 
 _Static_assert(MEMBER_JOINING > 0, "none passes for a member's record");
-_Static_assert(PROGRAM_HEAD + RELEASE_VERSION_MAX + 2 * MEMBERS_TLS_MAX <= MEMBERS_VALUE_MAX,
+_Static_assert(PROGRAM_HEAD + RELEASE_VERSION_MAX + 2 * MEMBERS_TLS_MAX + MEMBERS_ADDRESS_MAX <=
+        MEMBERS_VALUE_MAX,
     "a program's record fits");
 
 _Static_assert(
@@ -155,22 +156,26 @@ size_t member_program_encode(const struct member *member, uint8_t *at)
     struct buffer out = put_later(at, program->lowest, program->highest, member->prepared);
     codec_put_u64(&out, member->incarnation);
     codec_put_string(&out, program->version, RELEASE_VERSION_MAX);
-    if (member->tls_resp[0] != '\0' || member->tls_http[0] != '\0') {
+    bool has_sentinel = member->sentinel[0] != '\0';
+    if (member->tls_resp[0] != '\0' || member->tls_http[0] != '\0' || has_sentinel) {
         codec_put_string(&out, member->tls_resp, MEMBERS_TLS_MAX);
         codec_put_string(&out, member->tls_http, MEMBERS_TLS_MAX);
     }
+    if (has_sentinel) codec_put_string(&out, member->sentinel, MEMBERS_ADDRESS_MAX);
     return out.size;
 }
 
-/* The TLS addresses are optional: anything but two valid strings means that the member has none. */
-static void take_tls(struct codec_reader in, struct member *member)
+/* These addresses are optional: anything but valid strings means that the member has none. */
+static void take_addresses(struct codec_reader in, struct member *member)
 {
-    char resp[MEMBERS_TLS_MAX] = "", http[MEMBERS_TLS_MAX] = "";
+    char resp[MEMBERS_TLS_MAX] = "", http[MEMBERS_TLS_MAX] = "", sentinel[MEMBERS_ADDRESS_MAX] = "";
     get_printable(&in, sizeof resp, resp);
     get_printable(&in, sizeof http, http);
     if (in.failed) return;
     memcpy(member->tls_resp, resp, sizeof resp);
     memcpy(member->tls_http, http, sizeof http);
+    get_printable(&in, sizeof sentinel, sentinel);
+    if (!in.failed) memcpy(member->sentinel, sentinel, sizeof sentinel);
 }
 
 /* What is known of an earlier start does not hold for this one. */
@@ -194,7 +199,8 @@ static enum err apply_program(struct members *members, uint16_t number, const st
         member->prepared = numbers[2];
         memset(member->tls_resp, 0, MEMBERS_TLS_MAX);
         memset(member->tls_http, 0, MEMBERS_TLS_MAX);
-        take_tls(in, member);
+        memset(member->sentinel, 0, MEMBERS_ADDRESS_MAX);
+        take_addresses(in, member);
     }
     return OK;
 }
@@ -264,6 +270,7 @@ static enum err apply_member(struct members *members, uint16_t number, const str
         member.prepared = place->prepared;
         memcpy(member.tls_resp, place->tls_resp, MEMBERS_TLS_MAX);
         memcpy(member.tls_http, place->tls_http, MEMBERS_TLS_MAX);
+        memcpy(member.sentinel, place->sentinel, MEMBERS_ADDRESS_MAX);
     }
     *place = member;
     return OK;

@@ -72,12 +72,15 @@ bool membership_execute(
         reply_text(reply, false, "malformed request");
         return true;
     }
+    struct bytes rest = in.rest;
     codec_get_copy(&in, in.rest.size, name);
     if (what == NODE_LEADER_TRANSFER) {
         execute_transfer(node, range, name, reply);
     } else if (!node_serves(node, META_RANGE)) {
         /* all else is decided by range 0's leader: a peer that has sent it to another range is wrong */
         reply_text(reply, false, "the leader of range 0 has just changed; try again");
+    } else if (what == NODE_MASTER_CHECK) {
+        *ticket_out = master_execute(node, rest, reply);
     } else if (what != NODE_MOVES_CHANGE && what != NODE_BACKUP_VERIFIED) {
         return execute_on_member(node, what, name, reply, ticket_out);
     } else if (node_admit(node, MOVE_SETTINGS_SIZE) == ERR_AGAIN) {

@@ -35,15 +35,18 @@ size_t join_question_encode(uint8_t *at, const struct join_question *question)
     codec_put_u16(&out, identity->program.highest);
     codec_put_u16(&out, identity->prepared);
     codec_put_string(&out, identity->program.version, sizeof identity->program.version);
-    if (identity->tls_resp[0] != '\0' || identity->tls_http[0] != '\0' || question->founders != 0) {
+    bool has_sentinel = identity->sentinel[0] != '\0';
+    bool has_founders = question->founders != 0 || has_sentinel;
+    if (identity->tls_resp[0] != '\0' || identity->tls_http[0] != '\0' || has_founders) {
         codec_put_string(&out, identity->tls_resp, sizeof identity->tls_resp);
         codec_put_string(&out, identity->tls_http, sizeof identity->tls_http);
     }
-    if (question->founders != 0) codec_put_u64(&out, question->founders);
+    if (has_founders) codec_put_u64(&out, question->founders);
+    if (has_sentinel) codec_put_string(&out, identity->sentinel, sizeof identity->sentinel);
     return out.size;
 }
 
-/* Older nodes do not say what they speak, nor anything of TLS or founders. */
+/* Older nodes do not say what they speak, nor anything of TLS, founders or a Sentinel port. */
 static bool take_program(struct codec_reader *in, struct join_question *question)
 {
     struct members_identity *identity = &question->identity;
@@ -60,6 +63,7 @@ static bool take_program(struct codec_reader *in, struct join_question *question
     codec_get_string(in, sizeof identity->tls_http, identity->tls_http);
     if (in->failed) memset(identity->tls_resp, 0, sizeof identity->tls_resp);
     question->founders = codec_get_u64(in);
+    codec_get_string(in, sizeof identity->sentinel, identity->sentinel);
     return true;
 }
 

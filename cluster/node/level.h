@@ -47,6 +47,7 @@ enum {
     LEVEL_OFFERS = 8, /* large requests and replies wait until the receiver has memory */
     LEVEL_RECLAIM = 8, /* empty databases give up their ids */
     LEVEL_FEED_VALUES = 8, /* the log has copies of the paged strings that changefeeds watch */
+    LEVEL_MASTER = 8, /* all Sentinels name one master */
 };
 
 /* Returns whether the cluster's continuous backup runs the program of 0.8.0, which cannot read paged strings. */

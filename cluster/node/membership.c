@@ -11,6 +11,7 @@
 void membership_open(struct node *node)
 {
     members_init(&node->membership.table);
+    master_open(node);
     node->membership.awaits_buckets = true;
     struct move_settings moves;
     move_settings_init(&moves);
@@ -28,6 +29,7 @@ static void take_record(
     enum err err = members_apply(&node->membership.table, index, key, value);
     if (err == ERR_NOT_FOUND) moving_apply(node, key, value);
     if (err == ERR_NOT_FOUND) last_backup_apply(node, key, value);
+    if (err == ERR_NOT_FOUND) master_apply(node, key, value);
     if (err != OK && err != ERR_NOT_FOUND)
         log_warn("a record of the member table cannot be read; check that all nodes run the same "
                  "version, and check the disk",

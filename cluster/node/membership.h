@@ -79,7 +79,7 @@ struct node_member {
     struct release program; /* all zero: not reported */
     char name[64];
     char peer[NODE_TEXT_MAX], resp[NODE_TEXT_MAX], http[NODE_TEXT_MAX], zone[64];
-    char tls_resp[NODE_TEXT_MAX], tls_http[NODE_TEXT_MAX]; /* "": none */
+    char tls_resp[NODE_TEXT_MAX], tls_http[NODE_TEXT_MAX], sentinel[NODE_TEXT_MAX]; /* "": none */
     struct node_load load; /* all zero: no recent report */
 };
 /* Returns how many there are; fills at most `max`. */
@@ -198,6 +198,7 @@ enum node_admin {
     NODE_MOVES_CHANGE,
     NODE_BACKUP_VERIFIED, /* name: empty, BACKUP_RETIRED, or the age in ms of a continuous backup */
     NODE_MEMBER_REPLICAS, /* name: the number */
+    NODE_MASTER_CHECK, /* only cluster/node/master.c sends it */
 };
 #define BACKUP_RETIRED "retired" /* the continuous backup was stopped for good */
 /* From LEVEL_LARGE on, this prefix of the age says that the backup's command can read strings in pages. */
@@ -211,8 +212,8 @@ enum node_admin {
 enum err node_admin_start(struct node *node, struct node_request *request, enum node_admin what,
     const char *name, uint16_t range) MUST_CHECK;
 
-/* For a planned stop: transfers every leadership and lets running requests finish. Call it until it returns
- * true (done, or nothing to transfer) or the caller times out. */
+/* For a planned stop: transfers every leadership and the role of the Sentinels' master, and lets running requests
+ * finish. Call it until it returns true (done, or nothing to transfer) or the caller times out. */
 bool node_hand_over(struct node *node);
 
 /* Whether this member is being removed and all its replicas have moved. The process should then reply to its clients,

@@ -159,6 +159,10 @@ ticket_t moving_execute(struct node *node, const char *change, struct buffer *re
 void last_backup_apply(struct node *node, struct bytes key, const struct bytes *value);
 ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *reply);
 
+/* master.c: likewise, for the Sentinels' master. master_execute() is a part of membership_execute(). */
+void master_apply(struct node *node, struct bytes key, const struct bytes *value);
+ticket_t master_execute(struct node *node, struct bytes body, struct buffer *reply);
+
 /* reconciling.c */
 /* One guarded step for each range that is led here; data that nobody wants here any more goes. */
 void reconciling_tick(struct node *node);

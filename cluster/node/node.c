@@ -193,6 +193,7 @@ static enum err make_tables(struct node *node)
 
 static void node_free(struct node *node)
 {
+    master_close(node);
     requests_free(node);
     routing_free(node);
     past_free(&node->host);
@@ -380,6 +381,7 @@ void node_tick(struct node *node)
     if (node->moved.checking && moved_tick(node)) connect_after_move(node);
     membership_tick(node);
     routing_tick(node);
+    master_tick(node);
     if (!node->membership.alone) {
         engine_grow(node->host.engine); /* a loop that waits for the disk causes elections */
         moves_tick(&node->host);
@@ -441,7 +443,8 @@ bool node_hand_over(struct node *node)
     }
     node->handing_over = true;
     if (!busy) routing_say_stopping(node);
-    return !busy && node->requests.executions.count == 0 && node->requests.replies.count == 0;
+    return !busy && master_is_handed_over(node) && node->requests.executions.count == 0 &&
+        node->requests.replies.count == 0;
 }
 
 struct engine *node_engine(struct node *node)

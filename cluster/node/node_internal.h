@@ -6,6 +6,7 @@
 #include "cluster/node/bucket.h"
 #include "cluster/node/keepalive.h"
 #include "cluster/node/level.h"
+#include "cluster/node/master.h"
 #include "cluster/node/membership.h"
 #include "cluster/node/moved.h"
 #include "cluster/node/node.h"
@@ -367,6 +368,21 @@ struct node_membership {
     char refusal[MEMBERS_DETAIL_MAX];
 };
 
+/* master.c */
+struct node_master_state {
+    struct master_record {
+        uint16_t number;
+        uint64_t epoch;
+    } record; /* the newest that this node knows */
+    struct node_master named;
+    uint64_t refused_epoch; /* this node wants another master than that of this epoch */
+    uint64_t updated_ns, asked_ns;
+    uint64_t doubt_ns; /* since when the record is in doubt; 0: it is not */
+    bool is_confirmed; /* the leader has replied since the last start, stall or partition */
+    bool is_cut_off, is_asking;
+    struct node_request request;
+};
+
 /* moved.c */
 struct node_moved {
     bool checking; /* meanwhile no peer is `addressed`; its address waits in peer.address */
@@ -406,6 +422,7 @@ struct node {
     struct node_mend mend;
     struct node_backups backups;
     struct node_membership membership;
+    struct node_master_state master;
     struct node_moved moved;
     struct node_use use;
     struct range_marks *marks; /* whole_values.c; by range; NULL: none were loaded yet */
@@ -465,6 +482,13 @@ struct peer *peer_after(const struct node *node, uint16_t number);
 /* Sends the messages of this turn to all peers that have an address: wire_flush(). */
 void peers_flush(struct node *node, bool lazy_too);
 void peers_free(struct node *node);
+
+/* master.c */
+void master_open(struct node *node);
+void master_tick(struct node *node);
+void master_close(struct node *node);
+/* For a node that stops: false while it waits for another member to become the master. */
+bool master_is_handed_over(struct node *node);
 
 /* node_check.c: asserts what must hold at the end of a turn */
 void node_check(const struct node *node);

@@ -313,7 +313,7 @@ static struct release program_of(const struct node *node, const struct member *m
 }
 
 /* Its own it knows also while a leader of an older version keeps them out of the table. */
-static void describe_tls(
+static void describe_ports(
     const struct node *node, const struct member *member, struct node_member *to)
 {
     bool own = to->number == node->config.number;
@@ -321,6 +321,8 @@ static void describe_tls(
         own ? text_or_empty(node->config.tls_resp) : member->tls_resp);
     snprintf(to->tls_http, sizeof to->tls_http, "%s",
         own ? text_or_empty(node->config.tls_http) : member->tls_http);
+    snprintf(to->sentinel, sizeof to->sentinel, "%s",
+        own ? text_or_empty(node->config.sentinel) : member->sentinel);
 }
 
 uint32_t node_members(const struct node *node, struct node_member *out, uint32_t max)
@@ -337,7 +339,7 @@ uint32_t node_members(const struct node *node, struct node_member *out, uint32_t
         snprintf(to->resp, sizeof to->resp, "%s", text_or_empty(node->config.resp));
         snprintf(to->http, sizeof to->http, "%s", text_or_empty(node->config.http));
         snprintf(to->zone, sizeof to->zone, "%s", text_or_empty(node->config.zone));
-        describe_tls(node, NULL, to);
+        describe_ports(node, NULL, to);
         to->load = node->load;
     }
     for (uint32_t i = 0; i < node->membership.table.count; i++) {
@@ -355,7 +357,7 @@ uint32_t node_members(const struct node *node, struct node_member *out, uint32_t
             snprintf(to->resp, sizeof to->resp, "%s", member->resp);
             snprintf(to->http, sizeof to->http, "%s", member->http);
             snprintf(to->zone, sizeof to->zone, "%s", member->zone);
-            describe_tls(node, member, to);
+            describe_ports(node, member, to);
         }
         count++;
     }

@@ -18,7 +18,7 @@ struct plan; /* exec/call/plan.h */
 struct refusal; /* modules/acl/rights.h */
 
 /* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
-#define REDIS_COMPATIBLE_VERSION "7.0.15"
+#define REDIS_COMPATIBLE_VERSION "7.4.0"
 
 enum { MODULES_MAX = 32, MODULE_STATE_SIZE = 32, TIMER_SLOTS = 1024 };
 
@@ -54,6 +54,7 @@ struct op_host {
         plain_string_max; /* bytes above which an edit puts a string in pages; 0: the default */
     struct busy busy;
     size_t items; /* for progress_count(): keys that were read, and elements of replies */
+    const char *redis_version; /* for scripts; NULL: REDIS_COMPATIBLE_VERSION */
     uint64_t gather_limit; /* bytes of a bucket that may gather itself into one range */
     uint32_t regroup_slice; /* bytes that a source reads for one round of copies; 0: the default */
     uint32_t slice_steps; /* of background work on a collection in one turn; 0: the default */

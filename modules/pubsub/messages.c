@@ -9,6 +9,7 @@
 #include "cluster/node/membership.h"
 #include "exec/call/slices.h"
 #include "modules/acl/sight.h"
+#include "resp/glob.h"
 
 /* Drives modules/pubsub/core, and makes subscribers of clients.
  *
@@ -20,6 +21,7 @@ enum { ENCODED_KEEP = 16 << 10, PARCEL_BYTES_READY = 32 << 20 };
 /* Of a client that has subscriptions, or whose output is withheld. */
 struct listener {
     struct waiter waiter;
+    struct pubsub *pubsub;
     struct subscriber subscriber;
     struct list_link withheld; /* or among the leavers */
     uint64_t changes; /* that are to be confirmed */
@@ -38,6 +40,12 @@ static uint16_t on_peers(void *ctx)
 {
     const struct op_host *host = ctx;
     return node_level(host->node) < LEVEL_PROGRAMS ? 0 : node_joined(host->node);
+}
+
+static uint16_t no_peers(void *ctx)
+{
+    (void)ctx;
+    return 0;
 }
 
 static enum peer_state on_peer_state(void *ctx, uint16_t number)
@@ -118,7 +126,7 @@ struct messages *op_messages(struct op_host *host)
     if (messages_of(host) != NULL) return messages_of(host);
     struct messages *messages = calloc(1, sizeof *messages);
     if (messages == NULL) return NULL;
-    messages->pubsub = pubsub_new(&(struct pubsub_config){.ctx = host,
+    struct pubsub_config config = {.ctx = host,
         .self = node_number(host->node),
         .start = node_starts(host->node),
         .seed = op_hash_seed(host),
@@ -129,9 +137,14 @@ struct messages *op_messages(struct op_host *host)
         .deliver = on_deliver,
         .on_setting = on_setting,
         .wake = on_wake,
-        .on_gap = on_gap});
-    if (messages->pubsub != NULL)
+        .on_gap = on_gap};
+    messages->pubsub = pubsub_new(&config);
+    config.peers = no_peers;
+    messages->sentinel = pubsub_new(&config);
+    if (messages->pubsub != NULL && messages->sentinel != NULL)
         return MODULE_STATE(host, pubsub_module, struct messages *) = messages;
+    pubsub_free(messages->pubsub);
+    pubsub_free(messages->sentinel);
     free(messages);
     return NULL;
 }
@@ -200,6 +213,7 @@ static void messages_close(struct op_host *host)
     ASSERT(messages->withheld.count == 0);
     messages_monitor(host, NULL);
     pubsub_free(messages->pubsub);
+    pubsub_free(messages->sentinel);
     for (size_t i = 0; i < messages->parcels.count; i++)
         buffer_deinit(&RING_AT(&messages->parcels, i)->records);
     free(messages->parcels.at);
@@ -226,12 +240,11 @@ static void recount(struct listener *listener)
 /* Ends up to so many subscriptions; true: those were all. */
 static bool unsubscribe_some(struct listener *listener, size_t most)
 {
-    struct pubsub *pubsub = messages_of(listener->waiter.host)->pubsub;
     struct bytes name;
     for (enum topic_kind kind = 0; kind < TOPIC_KINDS; kind++) {
         for (; subscriber_oldest(&listener->subscriber, kind, &name); most--) {
             if (most == 0) return false;
-            pubsub_unsubscribe(pubsub, &listener->subscriber, kind, name);
+            pubsub_unsubscribe(listener->pubsub, &listener->subscriber, kind, name);
         }
     }
     return true;
@@ -296,9 +309,13 @@ static const struct waiter_kind listens = {
 static struct listener *listener_of(struct op_client *client)
 {
     struct listener *listener = waiter_find(client, &listens);
-    ASSERT(client_takes_pushes(client) && messages_of(client->host) != NULL);
-    return listener != NULL ? listener
-                            : waiter_new(&listens, sizeof *listener, client->host, client);
+    const struct messages *messages = messages_of(client->host);
+    ASSERT(client_takes_pushes(client) && messages != NULL);
+    if (listener != NULL) return listener;
+    listener = waiter_new(&listens, sizeof *listener, client->host, client);
+    if (listener != NULL)
+        listener->pubsub = client->is_sentinel ? messages->sentinel : messages->pubsub;
+    return listener;
 }
 
 /* After a change. The list stays in the order of the changes. */
@@ -307,8 +324,8 @@ static void withhold(struct listener *listener)
     struct op_client *client = listener->waiter.client;
     struct messages *messages = messages_of(client->host);
     recount(listener);
-    listener->changes = pubsub_changes(messages->pubsub);
-    if (pubsub_confirmed(messages->pubsub) == listener->changes) {
+    listener->changes = pubsub_changes(listener->pubsub);
+    if (pubsub_confirmed(listener->pubsub) == listener->changes) {
         release(listener);
         return;
     }
@@ -341,7 +358,7 @@ bool client_subscribe(struct op_client *client, enum topic_kind kind, struct byt
         LIST_HEAD_OF(&messages_of(client->host)->leavers, struct listener, withheld);
     if (leaver != NULL && unsubscribe_some(leaver, 1)) waiter_end(&leaver->waiter);
     bool done = !client_is_greedy(client, bytes + name.size) &&
-        pubsub_subscribe(messages_of(client->host)->pubsub, subscriber, kind, name);
+        pubsub_subscribe(listener->pubsub, subscriber, kind, name);
     if (client->door->keeps != NULL) client->door->keeps(client, subscriber->bytes - bytes);
     withhold(listener);
     return done;
@@ -351,7 +368,7 @@ void client_unsubscribe(struct op_client *client, enum topic_kind kind, struct b
 {
     struct listener *listener = waiter_find(client, &listens);
     if (listener == NULL) return;
-    pubsub_unsubscribe(messages_of(client->host)->pubsub, &listener->subscriber, kind, name);
+    pubsub_unsubscribe(listener->pubsub, &listener->subscriber, kind, name);
     withhold(listener);
 }
 
@@ -378,6 +395,34 @@ void client_withhold(struct op_client *client)
 {
     struct listener *listener = messages_of(client->host) == NULL ? NULL : listener_of(client);
     if (listener != NULL) withhold(listener); /* else it is answered a moment too early */
+}
+
+struct event {
+    struct listener *listener;
+    struct bytes channel, payload;
+    bool has_patterns;
+};
+
+static bool deliver_event(const void *ctx, enum topic_kind kind, struct bytes name)
+{
+    const struct event *event = ctx;
+    uint64_t work = 0;
+    bool matches = kind == TOPIC_PATTERN
+        ? event->has_patterns && glob_match(name, event->channel, false, &work)
+        : kind == TOPIC_CHANNEL && bytes_equal(name, event->channel);
+    struct pubsub_message message = {
+        .kind = kind, .topic = name, .channel = event->channel, .payload = event->payload};
+    if (matches) on_deliver(event->listener->waiter.host, &event->listener->subscriber, &message);
+    return true;
+}
+
+void client_send_event(
+    struct op_client *client, const char *channel, const char *payload, bool has_patterns)
+{
+    struct event event = {waiter_find(client, &listens), bytes_of_text(channel),
+        bytes_of_text(payload), has_patterns};
+    if (event.listener != NULL)
+        (void)subscriber_has_only(&event.listener->subscriber, deliver_event, &event);
 }
 
 /* ---- MONITOR ---- */

@@ -18,6 +18,8 @@ struct parcel {
 /* Of one node: messages_of(). */
 struct messages {
     struct pubsub *pubsub;
+    struct pubsub
+        *sentinel; /* the subscriptions of the Sentinel port, which no other node learns */
     uint32_t classes; /* notify-keyspace-events */
     struct list withheld; /* listeners whose changes other nodes have yet to confirm */
     struct list leavers; /* whose clients are gone, but not yet all their subscriptions */
@@ -67,6 +69,11 @@ bool client_awaits_confirmation(const struct op_client *client);
 
 /* Withholds the client's output likewise, until the other nodes know of all that this node has subscribed to. */
 void client_withhold(struct op_client *client);
+
+/* Sends a message to this client alone, if it subscribes to the channel or, with `has_patterns`, to a pattern that
+ * matches. */
+void client_send_event(
+    struct op_client *client, const char *channel, const char *payload, bool has_patterns);
 
 /* ---- MONITOR ---- */
 

@@ -123,7 +123,7 @@ bool server_is_loopback(const struct sockaddr *address)
         const struct sockaddr_in *in = (const struct sockaddr_in *)(const void *)address;
         return ntohl(in->sin_addr.s_addr) >> 24 == 127;
     }
-    if (address->sa_family != AF_INET6) return false;
+    if (address->sa_family != AF_INET6) return address->sa_family == AF_UNIX;
     const struct in6_addr *six = &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr;
     return IN6_IS_ADDR_LOOPBACK(six) || (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127);
 }

@@ -37,11 +37,14 @@ struct server_config {
     char *http;
     char *tls_listen; /* likewise, or NULL */
     char *tls_http;
+    char *sentinel_listen;
+    char *unixsocket, *unixsocketperm; /* a path, or NULL; and its mode in octal */
     char *tls_cert, *tls_key, *tls_ca; /* paths; NULL: none */
     bool tls_clients_required;
     bool require_tls;
     char *peer;
     char *advertise_peer, *advertise_resp, *advertise_http; /* "host:port"; NULL: as it is bound */
+    char *advertise_sentinel;
     char *join;
     char *name;
     char *zone;
@@ -82,6 +85,7 @@ struct server_config {
     bool debug_command;
     uint32_t redis_cluster; /* enum redis_cluster */
     char *sentinel_names; /* of the services in SENTINEL MASTERS, comma-separated */
+    char *redis_version; /* X.Y.Z, as clients and scripts are told */
     char *jobs_dir; /* folder of executables that clients may run as jobs; NULL or empty: none */
     uint32_t jobs_timeout_s; /* of each of them */
     bool scrub, compression;
@@ -107,6 +111,13 @@ static inline bool address_is_off(const char *text)
 static inline bool server_config_has_tls(const struct server_config *config)
 {
     return !address_is_off(config->tls_listen) || !address_is_off(config->tls_http);
+}
+
+/* What INFO and HELLO tell this client that it has reached. */
+static inline const char *server_redis_mode(const struct server_config *config, const struct op_client *client)
+{
+    if (client->is_sentinel) return "sentinel";
+    return config->redis_cluster == REDIS_CLUSTER_YES ? "cluster" : "standalone";
 }
 
 /* Of the output of a client that is given pushes, in bytes; 0: none. It may be over `soft` for so many seconds. */
@@ -287,6 +298,9 @@ struct server {
     uint64_t started_ns;
     int64_t started_wall_ms;
     int listen_fd, http_fd, signal_fd;
+    int sentinel_fd, unix_fd; /* -1: none; a Sentinel port with TLS is in `tls` */
+    char sentinel_text[80];
+    struct sentinel_events *sentinel_events; /* server/redis/sentinel_events.c's */
     char resp_text[80], http_text[80], peer_text[80]; /* "host:port" as served, "off" */
     struct http *http; /* server/http/http.c's */
     struct http_stats http_stats;

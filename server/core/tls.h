@@ -19,6 +19,8 @@ struct server_tls {
     struct tls_rules rules; /* those of `context` */
     struct gate *gate; /* the TLS acceptor; NULL while the node takes no connections */
     struct tls_port resp, http;
+    int sentinel_fd; /* the Sentinel port, if RESP has TLS; else -1 */
+    bool sentinel_takes_plain;
     uint64_t warned_ns; /* time of the last warning that the certificate expires */
 };
 

@@ -10,7 +10,7 @@
 
 struct gate;
 
-enum { GATE_DOORS = 2 };
+enum { GATE_DOORS = 3 };
 
 struct gate_door {
     int fd; /* listening, non-blocking, and owned by the caller; -1: none */

@@ -52,17 +52,16 @@ static void info_server(struct buffer *out, struct server *server, const struct 
     snprintf(run_id, sizeof run_id, "%016llx%016llx%016llx", U(server->run_id[0]),
         U(server->run_id[1]), U(server->run_id[2]));
     run_id[40] = 0;
-    FIELD("redis_version", "%s", REDIS_COMPATIBLE_VERSION);
+    FIELD("redis_version", "%s", server->config.redis_version);
     FIELD("redis_git_sha1", "%s", "00000000"); /* as a Redis that was built from a release */
     FIELD("duramen_version", "%s", release_own.version);
-    bool cluster = server->config.redis_cluster == REDIS_CLUSTER_YES;
-    FIELD("redis_mode", "%s", cluster ? "cluster" : "standalone");
+    FIELD("redis_mode", "%s", server_redis_mode(&server->config, sample->client));
     FIELD("os", "%s %s %s", system.sysname, system.release, system.machine);
     FIELD("arch_bits", "%zu", sizeof(void *) * 8);
     FIELD("multiplexing_api", "%s", loop_name(server->loop));
     FIELD("process_id", "%ld", (long)getpid());
     FIELD("run_id", "%s", run_id);
-    int port = port_of(server->resp_text);
+    int port = port_of(sample->client->is_sentinel ? server->sentinel_text : server->resp_text);
     int tls_port = server->tls == NULL ? 0 : port_of(server->tls->resp.text);
     FIELD("tcp_port", "%d", port != 0 ? port : tls_port); /* as in Redis */
     FIELD("tls_port", "%d", tls_port);
@@ -424,12 +423,17 @@ enum err report_info(struct server *server, struct call *call, struct buffer *ou
     uint32_t count = call->argc - 1, keyspace = info_meant(bytes_of_text("keyspace"));
     struct key_counts key_counts;
     struct sample sample;
-    bool status = count == 1 && bytes_is_word(names[0], "status");
-    if (status || (count == 1 && bytes_is_word(names[0], "activity")))
+    bool has_document = count == 1 && !client->is_sentinel;
+    bool status = has_document && bytes_is_word(names[0], "status");
+    if (status || (has_document && bytes_is_word(names[0], "activity")))
         return info_document(server, client, status, out);
     uint32_t wanted = count == 0 ? info_meant(bytes_of_text("default")) : 0;
     for (uint32_t i = 0; i < count && wanted != INFO_ALL; i++)
         wanted |= info_meant(names[i]);
+    if (client->is_sentinel) {
+        wanted &= info_meant(bytes_of_text("server")) | info_meant(bytes_of_text("clients")) |
+            info_meant(bytes_of_text("stats")) | info_meant(bytes_of_text("cpu"));
+    }
     /* health checks send a plain INFO, which should not wait for other nodes without need */
     if ((wanted & keyspace) != 0 && !key_counts_get(call, wanted == keyspace, &key_counts))
         return ERR_AGAIN;

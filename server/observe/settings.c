@@ -81,6 +81,7 @@ const char *settings_served_at(const struct server *server, const char *name)
     if (strcmp(name, "listen") == 0) return server->resp_text;
     if (strcmp(name, "http") == 0) return server->http_text;
     if (strcmp(name, "peer") == 0) return server->peer_text;
+    if (strcmp(name, "sentinel-listen") == 0) return server->sentinel_text;
     if (server->tls == NULL) return "off";
     return strcmp(name, "tls-listen") == 0 ? server->tls->resp.text : server->tls->http.text;
 }

@@ -11,7 +11,7 @@ struct slowlog_entry {
     int64_t wall_s;
     uint64_t duration_us;
     uint32_t argc;
-    char address[64], name[256];
+    char address[112], name[256];
     struct bytes argv[]; /* shortened as Redis does: 32 arguments of 128 bytes */
 };
 

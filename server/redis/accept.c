@@ -1,5 +1,6 @@
 #define _GNU_SOURCE
 #include <netinet/tcp.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 
@@ -25,9 +26,8 @@ static bool push_out_stranger(struct server *server)
     return true;
 }
 
-void session_take(void *ctx, int fd, struct loop_tls *tls)
+static void take(struct server *server, int fd, struct loop_tls *tls, bool is_sentinel)
 {
-    struct server *server = ctx;
     if (server->shutdown.stopping) {
         loop_turn_away(fd, tls, "");
         return;
@@ -50,6 +50,7 @@ void session_take(void *ctx, int fd, struct loop_tls *tls)
         .door = &session_door,
         .out = &session->out,
         .dialect = 2,
+        .is_sentinel = is_sentinel,
         .id = ++server->next_session_id,
         .address = session->address,
         .name = session->name};
@@ -66,5 +67,20 @@ void session_take(void *ctx, int fd, struct loop_tls *tls)
     size = sizeof address;
     if (getsockname(fd, (struct sockaddr *)&address, &size) != 0) address.ss_family = AF_UNSPEC;
     server_describe_address(&address, session->local_address, sizeof session->local_address);
+    if (address.ss_family == AF_UNIX) {
+        session->flags |= SESSION_UNIX;
+        snprintf(session->address, sizeof session->address, "%s:0", server->config.unixsocket);
+        memcpy(session->local_address, session->address, sizeof session->address);
+    }
     session_start(session, fd, tls);
+}
+
+void session_take(void *ctx, int fd, struct loop_tls *tls)
+{
+    take(ctx, fd, tls, false);
+}
+
+void session_take_for_sentinel(void *ctx, int fd, struct loop_tls *tls)
+{
+    take(ctx, fd, tls, true);
 }

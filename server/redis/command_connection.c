@@ -145,14 +145,14 @@ struct hello {
 
 static void reply_hello(struct call *call)
 {
-    answer_map(&call->answer, 7);
+    const struct server_config *config = &call_server(call)->config;
+    answer_map(&call->answer, call->client->is_sentinel ? 6 : 7);
     reply_text_field(call, "server", "redis");
-    reply_text_field(call, "version", REDIS_COMPATIBLE_VERSION);
+    reply_text_field(call, "version", config->redis_version);
     reply_integer_field(call, "proto", call->client->dialect);
     reply_integer_field(call, "id", (int64_t)call->client->id);
-    bool cluster = call_server(call)->config.redis_cluster == REDIS_CLUSTER_YES;
-    reply_text_field(call, "mode", cluster ? "cluster" : "standalone");
-    reply_text_field(call, "role", "master");
+    reply_text_field(call, "mode", server_redis_mode(config, call->client));
+    if (!call->client->is_sentinel) reply_text_field(call, "role", "master");
     answer_text(&call->answer, "modules");
     answer_array(&call->answer, 0);
 }

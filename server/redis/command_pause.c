@@ -61,7 +61,7 @@ static bool may_write(
 
 static bool is_paused(const struct call *call)
 {
-    if (call->client->is_internal) return false;
+    if (call->client->is_internal || call->client->is_sentinel) return false;
     if (call_server(call)->pause.all) return true;
     if (!command_has(call->command, COMMAND_EXEC))
         return may_write(call->host, call->command, call->argv);

@@ -3,6 +3,7 @@
 #include "server/core/tls.h"
 #include "server/redis/command.h"
 #include "server/redis/config_tls.h"
+#include "server/redis/sentinel.h"
 #include "server/redis/tracking.h"
 
 #include <errno.h>
@@ -518,6 +519,7 @@ static void run_info(struct call *call)
 {
     struct buffer text = {0};
     enum err err = report_info(call_server(call), call, &text);
+    if (err == OK && call->client->is_sentinel) err = sentinel_add_info(call, &text);
     if (err == ERR_AGAIN) {
         call->retry = RETRY_METADATA;
     } else if (err == OK) {
@@ -530,6 +532,10 @@ static void run_info(struct call *call)
 
 static void run_role(struct call *call)
 {
+    if (call->client->is_sentinel) {
+        sentinel_reply_role(call);
+        return;
+    }
     answer_array(&call->answer, 3);
     reply_integer_field(call, "master", 0);
     answer_array(&call->answer, 0);
@@ -631,7 +637,7 @@ static void run_lolwut(struct call *call)
     for (uint32_t i = 0; i <= 2 * rings; i++)
         buffer_printf(&text, i < rings ? "( " : i == rings ? "o" : " )");
     buffer_printf(
-        &text, "\nDuramen %s, as Redis ver. %s\n", release_own.version, REDIS_COMPATIBLE_VERSION);
+        &text, "\nDuramen %s, as Redis ver. %s\n", release_own.version, call_server(call)->config.redis_version);
     reply_verbatim_and_free(call, &text);
 }
 

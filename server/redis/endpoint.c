@@ -17,15 +17,26 @@ bool endpoint_split(const char *address, struct endpoint *out)
     return true;
 }
 
-static bool is_name(const char *host)
-{
-    return strchr(host, ':') == NULL && host[strspn(host, "0123456789.")] != '\0';
-}
-
 static bool is_certified(const struct session *session, const char *host)
 {
     return host != NULL && strlen(host) < MEMBERS_ADDRESS_MAX &&
         loop_has_name(&session->conn.stream, bytes_of_text(host));
+}
+
+static bool is_wildcard(const char *host)
+{
+    return strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
+}
+
+static bool is_loopback(const char *host)
+{
+    return strcmp(host, "::1") == 0 || strncmp(host, "127.", 4) == 0;
+}
+
+static bool find_local(const struct session *session, struct endpoint *out)
+{
+    return endpoint_split(
+        (session->flags & SESSION_UNIX) != 0 ? "127.0.0.1:0" : session->local_address, out);
 }
 
 /* Where the connection has arrived. If the certificate is not for that IP address, a name that the certificate has: the
@@ -33,7 +44,7 @@ static bool is_certified(const struct session *session, const char *host)
 static bool find_arrival(const struct session *session, const char *peer, struct endpoint *out)
 {
     struct endpoint other;
-    if (!endpoint_split(session->local_address, out)) return false;
+    if (!find_local(session, out)) return false;
     if (!loop_is_encrypted(&session->conn.stream) || is_certified(session, out->host)) return true;
     const char *name = loop_requested_name(&session->conn.stream);
     if (!is_certified(session, name) && endpoint_split(peer, &other)) name = other.host;
@@ -48,8 +59,30 @@ void endpoint_of_self(
     const struct server_config *config = &session->server->config;
     bool advertises = config->advertise_resp != NULL || config->advertise_peer != NULL;
     if (advertises && endpoint_find(session, address, self->peer, out)) return;
-    if (!endpoint_split(address, out) || !is_name(out->host))
-        (void)find_arrival(session, self->peer, out);
+    struct endpoint own, local;
+    bool has_port = endpoint_split(address, &own);
+    /* the Sentinel port or the Unix socket need not be on the host of the RESP port */
+    if (has_port && find_local(session, &local) && !is_wildcard(own.host) &&
+        strcmp(own.host, local.host) != 0) {
+        *out = own;
+        return;
+    }
+    (void)find_arrival(session, self->peer, out);
+    if (has_port) out->port = own.port;
+}
+
+bool endpoint_reaches_others(const struct session *session, const struct node_member *self)
+{
+    struct endpoint announced, used, local, peer;
+    if (!endpoint_find(session, endpoint_address(session, self), self->peer, &announced))
+        return true;
+    endpoint_of_self(session, self, &used);
+    if (strcmp(announced.host, used.host) == 0) return true;
+    if (loop_is_encrypted(&session->conn.stream) && !is_certified(session, announced.host) &&
+        is_certified(session, used.host))
+        return false;
+    return !find_local(session, &local) || is_loopback(local.host) ||
+        !endpoint_split(session->server->peer_text, &peer) || strcmp(local.host, peer.host) == 0;
 }
 
 bool endpoint_find(
@@ -57,9 +90,10 @@ bool endpoint_find(
 {
     struct endpoint other;
     if (!endpoint_split(resp, out)) return false;
-    if (strcmp(out->host, "0.0.0.0") != 0 && strcmp(out->host, "::") != 0) return true;
-    bool local = !endpoint_split(peer, &other) || strcmp(other.host, "::1") == 0 ||
-        strncmp(other.host, "127.", 4) == 0;
+    bool is_here =
+        is_loopback(out->host) && find_local(session, &other) && strcmp(other.host, out->host) == 0;
+    if (!is_wildcard(out->host) && !is_here) return true;
+    bool local = is_here || !endpoint_split(peer, &other) || is_loopback(other.host);
     if (local && !find_arrival(session, "", &other)) return false;
     memcpy(out->host, other.host, sizeof out->host);
     return true;

@@ -32,6 +32,9 @@ bool endpoint_find(
  * has reached it. */
 void endpoint_of_self(
     const struct session *session, const struct node_member *self, struct endpoint *out);
+/* Returns whether the client can use the addresses that members announce. It cannot if it has needed another address
+ * for this node: it is on another network than the peers, or the certificate has only the name that it asked for. */
+bool endpoint_reaches_others(const struct session *session, const struct node_member *self);
 /* Writes a member's node id. Member numbers are never reused, so the id is permanent. */
 void endpoint_id(const struct node *node, uint16_t number, char id_out[NODE_ID_SIZE + 1]);
 /* Replies with that id. */

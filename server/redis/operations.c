@@ -166,6 +166,7 @@ void operations_open(struct server *server)
         .clock = &server->io.clock,
         .turn_ns = on_turn,
         .processor_ns = thread_processor_ns,
+        .redis_version = server->config.redis_version,
         .gather_limit = server->config.gather_limit,
         .script_timeout_ms = server->config.script_timeout_ms,
         .script_memory = server->config.script_memory,

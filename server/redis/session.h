@@ -27,6 +27,7 @@ enum session_flags {
     SESSION_RDB_ONLY = 1 << 20, /* REPLCONF rdb-only: it expects no replication stream */
     SESSION_GAVE_UP =
         1 << 21, /* the peer has closed during a long command: nothing is popped for it */
+    SESSION_UNIX = 1 << 22, /* it came through the Unix socket */
 };
 
 /* Output up to `end` (a count of all bytes ever written to `out`), from the end of the one before, leaves when
@@ -64,7 +65,7 @@ struct session {
     struct tracker *tracker; /* server/redis/tracking.h; NULL: it is not tracked */
     char name[256];
     char lib_name[32], lib_version[32];
-    char address[64], local_address[64];
+    char address[112], local_address[112]; /* "host:port", or a socket's path and ":0" */
     uint64_t created_ns, last_ns;
     uint64_t asked_ns; /* since when something it has asked for is not answered; 0: nothing */
     uint64_t counted_bytes; /* of the pool's client_bytes, or of stranger_bytes: */
@@ -104,6 +105,8 @@ static inline struct session *session_find(const struct server *server, uint64_t
 
 /* The loop_accept_fn of the RESP ports; `ctx` is the server (server/redis/accept.c). */
 void session_take(void *ctx, int fd, struct loop_tls *tls);
+/* The same for the Sentinel port. */
+void session_take_for_sentinel(void *ctx, int fd, struct loop_tls *tls);
 /* Serves one that is filled in, and frees it when its connection has ended. */
 void session_start(struct session *session, int fd, struct loop_tls *tls);
 /* Makes a stranger the user that it is without a password, if there is one and the users are known. */

@@ -8,6 +8,7 @@
 #include "server/observe/probe.h"
 #include "server/redis/batch.h"
 #include "server/redis/command.h"
+#include "server/redis/sentinel.h"
 #include "server/redis/session_internal.h"
 #include "server/redis/tracking.h"
 
@@ -77,6 +78,7 @@ static uint32_t submit(struct session *session, const struct resp_command *comma
 {
     const struct bytes *argv = resp_queue_argv(&session->conn.queue, command);
     uint32_t argc = command->argc;
+    if (session->client.is_sentinel && sentinel_refuse_unknown(session, argc, argv)) return 1;
     if (session->server->op.users_unsure && !op_sets_state(&session->client, argc, argv)) {
         session_refuse(session, argc, argv, "TRYAGAIN " USERS_UNKNOWN_TEXT);
         return 1;

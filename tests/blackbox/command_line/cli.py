@@ -222,6 +222,7 @@ def test_every_setting_has_flag_variable_and_key():
                "scrub": "no", "compression": "no", "accept-loss": "77", "accept-older-copy": "yes",
                "rescue": "yes", "sentinel-names": "shop,jobs", "allowed-hosts": "a.example,b", "log-level": "debug",
                "tls-listen": "a:1", "tls-http": "a:2", "tls-cert": "/c", "tls-key": "/k", "tls-ca": "/a", "tls-clients": "required", "require-tls": "yes",
+               "sentinel-listen": "a:4", "advertise-sentinel": "a:5", "unixsocket": "/s", "unixsocketperm": "770", "redis-version": "8.0.1",
                "log-format": "json", "data": "/somewhere"}
     skipped = {"config", "requirepass", "password-file"}
     check(set(names) == set(samples) | skipped, "samples for every setting", set(names) ^ (set(samples) | skipped))

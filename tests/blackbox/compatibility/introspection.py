@@ -221,7 +221,7 @@ def test_saves_succeed():
 
 
 @labels("spread")
-def test_every_node_is_sentinel_and_master():
+def test_every_node_is_a_sentinel():
     with Cluster(3, ranges=4) as cluster:
         ports = [node.resp_port for node in cluster]
         clients = [node.client() for node in cluster]
@@ -230,11 +230,11 @@ def test_every_node_is_sentinel_and_master():
                        "OK 3 usable Sentinels. Quorum and failover authorization can be reached", what="all are reached")
             master = fields(client.cmd("SENTINEL", "masters")[0])
             check(list(master)[:5] == ["name", "ip", "port", "runid", "flags"], "some clients go by places", master)
-            check([master[name] for name in ("name", "port", "flags", "num-other-sentinels")] == ["mymaster", str(port), "master", "2"])
-            check(master_port(client) == port and master["runid"].encode() == client.cmd("SENTINEL", "myid"))
-            for kind in ("sentinels", "replicas"):
+            check([master[name] for name in ("name", "port", "flags", "num-other-sentinels")] == ["mymaster", str(ports[0]), "master", "2"])
+            check(master_port(client) == ports[0] and master["runid"].encode() == clients[0].cmd("SENTINEL", "myid"))
+            for kind, left_out in (("sentinels", port), ("replicas", ports[0])):
                 others = [int(fields(other)["port"]) for other in client.cmd("SENTINEL", kind, "x")]
-                check(sorted(others + [port]) == sorted(ports), kind, others)
+                check(sorted(others + [left_out]) == sorted(ports), kind, others)
 
         monitor, first = cluster[0].client(), clients[0]
         monitor.must("MONITOR")
@@ -249,7 +249,7 @@ def test_every_node_is_sentinel_and_master():
         eventually(lambda: flags() == ["s_down,sentinel,disconnected", "sentinel"], what="the dead one is down")
         check(master_port(first) == ports[0])
         cluster[1].kill9()
-        eventually(lambda: {master_port(first) for _ in range(40)} == set(ports[1:]), what="who is cut off names the others")
+        eventually(lambda: master_port(first) == ports[1], what="a master that is cut off names its successor")
         check(first.cmd("SENTINEL", "ckquorum", "x").word == "NOQUORUM")
 
 

@@ -92,7 +92,7 @@ def test_a_cluster_works_through_forwarded_ports() -> None:
             listed = {line.split()[1].split("@")[0] for line in client.must("CLUSTER", "NODES").decode().splitlines()}
             check(listed == resp, listed)
             host, port = client.must("SENTINEL", "get-master-addr-by-name", "mymaster")
-            check(f"{host.decode()}:{port.decode()}" == wanted[node.name]["resp"], host, port)
+            check(f"{host.decode()}:{port.decode()}" == wanted[cluster[0].name]["resp"], host, port)
 
         replies = [node.client().cmd("SET", "key", "value") for node in cluster]
         moved = {str(reply).split()[-1] for reply in replies if isinstance(reply, RespError)}

@@ -72,7 +72,8 @@ module: help list
 object: help
 pubsub: channels help numpat numsub shardchannels shardnumsub
 script: exists flush help kill load show
-sentinel: ckquorum get-master-addr-by-name get-primary-addr-by-name help master masters myid replicas sentinels slaves
+sentinel: ckquorum failover flushconfig get-master-addr-by-name get-primary-addr-by-name help is-master-down-by-addr master masters
+sentinel: monitor myid pending-scripts primaries primary remove replicas reset sentinels set slaves
 slowlog: help len reset
 xgroup: help
 xinfo: help

@@ -1,0 +1,329 @@
+#include "cluster/node/master.h"
+
+#include "base/units.h"
+#include "cluster/node/membership_internal.h"
+
+/* A record of range 0 names the master, and only that range's leader changes it. Each epoch therefore has one master,
+ * and a node's epoch never falls. Without a record the founder is the master, in epoch 1.
+ *
+ * Replication spreads the record, but does not tell a node that its copy is current. So a node sends an RPC to the
+ * leader whenever it has a doubt: after a start, a stall or a partition, and while the master looks unusable. The same
+ * RPC makes the leader choose a successor.
+ *
+ *   record, and reply after '+'   u16 member | u64 epoch
+ *   RPC                           u16 NODE_MASTER_CHECK | u16 0 | u8 reason | u16 sender | u64 epoch */
+
+enum reason { REASON_CONFIRM, REASON_DISCONNECTED, REASON_REPLACE };
+
+enum {
+    RECORD_SIZE = 10,
+    STALL_MS = 500, /* the master may have changed during a longer gap between two ticks */
+    SILENT_MS = 1000, /* a member that was heard within this time is not dead */
+    ASK_SOON_MS = 30, /* between RPCs while clients wait, */
+    ASK_LATER_MS = 500, /* and afterwards */
+    SAME_CUT_MS = 3000, /* members that fell silent so close together were lost in one partition */
+};
+
+static bool has_passed(const struct node *node, uint64_t since_ns, uint64_t ms)
+{
+    return node->host.now_ns - since_ns >= ms * MILLISECOND;
+}
+
+/* ---- the record ---- */
+
+static void put_record(struct buffer *out, struct master_record record)
+{
+    codec_put_u16(out, record.number);
+    codec_put_u64(out, record.epoch);
+}
+
+static void take_record(struct node *node, struct bytes value)
+{
+    struct codec_reader in = {.rest = value};
+    struct master_record record = {.number = codec_get_u16(&in)};
+    record.epoch = codec_get_u64(&in);
+    if (!in.failed && record.epoch > node->master.record.epoch) node->master.record = record;
+}
+
+void master_open(struct node *node)
+{
+    node->master.record = (struct master_record){.number = 1, .epoch = 1};
+}
+
+void master_apply(struct node *node, struct bytes key, const struct bytes *value)
+{
+    if (value != NULL && bytes_equal(key, bytes_of_text(META_MASTER_KEY)))
+        take_record(node, *value);
+}
+
+/* ---- members, as this node sees them ---- */
+
+static bool is_connected(const struct node *node, uint16_t number)
+{
+    const struct peer *peer = peer_find(node, number);
+    return number == node->config.number || (peer != NULL && peer->up);
+}
+
+static uint64_t heard_ns(const struct node *node, uint16_t number)
+{
+    const struct peer *peer = peer_find(node, number);
+    return peer != NULL ? peer->heard_ns : 0;
+}
+
+static bool takes_clients(const struct node *node, const struct member *member)
+{
+    if (member == NULL || !member->joined || member->state == MEMBER_REMOVED) return false;
+    const struct peer *peer = peer_find(node, member->number);
+    bool stops =
+        member->number == node->config.number ? node->handing_over : peer != NULL && peer->stopping;
+    return !stops && (strchr(member->resp, ':') != NULL || member->tls_resp[0] != '\0');
+}
+
+static bool is_gone(const struct node *node, uint16_t number)
+{
+    return !takes_clients(node, members_by_number(&node->membership.table, number)) ||
+        (!membership_looks_alive(node, number) &&
+            has_passed(node, heard_ns(node, number), SILENT_MS));
+}
+
+static bool is_candidate(const struct node *node, const struct member *member, uint16_t master)
+{
+    return member->number != master && member->state == MEMBER_MEMBER &&
+        takes_clients(node, member);
+}
+
+/* The lowest number wins, so that a node without a majority can predict the leader's choice. 0: there is none. */
+static uint16_t successor_of(const struct node *node, uint16_t master)
+{
+    for (uint32_t i = 0; i < node->membership.table.count; i++) {
+        const struct member *member = &node->membership.table.at[i];
+        if (is_candidate(node, member, master) && node_reaches(node, member->number))
+            return member->number;
+    }
+    return 0;
+}
+
+/* Predicts successor_of() on the other side of a partition. Members that were silent before it began do not count. */
+static uint16_t successor_beyond(const struct node *node, uint16_t master)
+{
+    uint16_t chosen = 0;
+    for (uint32_t i = 0; i < node->membership.table.count; i++) {
+        const struct member *member = &node->membership.table.at[i];
+        if (!is_candidate(node, member, master) || node_reaches(node, member->number)) continue;
+        if (chosen == 0 ||
+            heard_ns(node, member->number) > heard_ns(node, chosen) + SAME_CUT_MS * MILLISECOND)
+            chosen = member->number;
+    }
+    return chosen;
+}
+
+/* Whether other members may have a majority without this node. Dead members that were replaced still count, and no
+ * range has a leader during an election, so neither test is enough alone. */
+static bool is_cut_off(struct node *node)
+{
+    for (uint32_t range = 1; range <= node->config.ranges; range++) {
+        if (node_serves(node, (uint16_t)range) || node_leader_elsewhere(node, (uint16_t)range) != 0)
+            return false;
+    }
+    uint32_t reached = 0, missing = 0;
+    for (uint32_t i = 0; i < node->membership.table.count; i++) {
+        const struct member *member = &node->membership.table.at[i];
+        if (member->state == MEMBER_REMOVED) continue;
+        if (node_reaches(node, member->number)) {
+            reached++;
+        } else {
+            missing++;
+        }
+    }
+    return missing >= reached && missing >= 2;
+}
+
+/* ---- what this node names ---- */
+
+static bool uses_record(const struct node *node)
+{
+    return !node->membership.alone &&
+        (node->membership.prepared >= LEVEL_MASTER || !node_knows_level(node));
+}
+
+static bool wants_change(const struct node *node)
+{
+    const struct master_record *record = &node->master.record;
+    return node->master.refused_epoch == record->epoch ||
+        (record->number == node->config.number && node->handing_over);
+}
+
+/* Returns what to name in the place of `master` if the leader of range 0 does not help. */
+static uint16_t guess(const struct node *node, uint16_t master)
+{
+    uint16_t other = 0;
+    if (!node_knows_level(node)) return node->config.number;
+    if (node->master.is_cut_off) {
+        if (node_reaches(node, master)) other = successor_beyond(node, master);
+    } else if (is_gone(node, master) || (uses_record(node) && wants_change(node))) {
+        other = successor_of(node, master);
+    }
+    return other != 0 ? other : master;
+}
+
+static void doubt_anew(struct node *node)
+{
+    struct node_master_state *self = &node->master;
+    if (self->is_asking) node_request_cancel(node, &self->request);
+    self->is_asking = self->is_confirmed = false;
+    self->doubt_ns = node->host.now_ns;
+}
+
+static void update(struct node *node)
+{
+    struct node_master_state *self = &node->master;
+    uint16_t master = self->record.number, own = node->config.number;
+    bool was_cut_off = self->is_cut_off;
+    self->is_cut_off = !node->membership.alone && is_cut_off(node);
+    if (self->updated_ns == 0 || has_passed(node, self->updated_ns, STALL_MS) ||
+        was_cut_off != self->is_cut_off)
+        doubt_anew(node);
+    self->updated_ns = node->host.now_ns;
+    if (!uses_record(node)) {
+        self->named = (struct node_master){.number = guess(node, own)};
+        self->is_confirmed = true;
+        self->doubt_ns = 0;
+        return;
+    }
+    if (self->is_confirmed && !self->is_cut_off && !wants_change(node) &&
+        is_connected(node, master) && !is_gone(node, master)) {
+        self->named = (struct node_master){.number = master, .epoch = self->record.epoch};
+        self->doubt_ns = 0;
+        return;
+    }
+    if (self->doubt_ns == 0) self->doubt_ns = node->host.now_ns;
+    self->named.is_pending = !has_passed(node, self->doubt_ns, NODE_MASTER_WAIT_MS);
+    if (self->named.is_pending) return;
+    uint16_t number = guess(node, master);
+    self->named = (struct node_master){
+        .number = number, .epoch = self->record.epoch, .is_guess = number != master};
+    /* this node has sent its clients away, and must not call them back when the majority returns */
+    if (master == own && number != own) self->refused_epoch = self->record.epoch;
+}
+
+struct node_master node_master(struct node *node)
+{
+    struct node_master named = node->master.named;
+    if (node_long_command(node, node->config.number) == NULL) {
+        update(node);
+        return node->master.named;
+    }
+    /* no reply of the leader could be read before the command ends */
+    named.is_pending = named.number == 0;
+    return named;
+}
+
+enum err node_replace_master(struct node *node)
+{
+    struct node_master_state *self = &node->master;
+    if (successor_of(node, self->record.number) == 0 || self->is_cut_off) return ERR_NOT_FOUND;
+    if (!uses_record(node)) return ERR_UNSUPPORTED;
+    if (self->doubt_ns != 0 || wants_change(node)) return ERR_AGAIN;
+    self->refused_epoch = self->record.epoch;
+    return OK;
+}
+
+bool master_is_handed_over(struct node *node)
+{
+    ASSERT(node->handing_over);
+    uint16_t own = node->config.number;
+    return !node_master(node).is_pending || node->master.record.number != own ||
+        successor_of(node, own) == 0;
+}
+
+/* ---- the RPC ---- */
+
+static void on_reply(struct node_request *request, enum node_outcome outcome, struct bytes reply)
+{
+    struct node *node = request->ctx;
+    node->master.is_asking = false;
+    if (outcome != NODE_REPLIED || reply.size == 0 || reply.at[0] != '+') return;
+    take_record(node, bytes_skip(reply, 1));
+    node->master.is_confirmed = true;
+}
+
+static void ask(struct node *node)
+{
+    struct node_master_state *self = &node->master;
+    enum reason reason = REASON_CONFIRM;
+    /* a node that has just started, or was cut off, has its connections yet to make */
+    if (self->is_confirmed && !is_connected(node, self->record.number))
+        reason = REASON_DISCONNECTED;
+    if (wants_change(node)) reason = REASON_REPLACE;
+    struct buffer body = BUFFER_ON_STACK(16);
+    codec_put_u16(&body, NODE_MASTER_CHECK);
+    codec_put_u16(&body, META_RANGE);
+    codec_put_u8(&body, (uint8_t)reason);
+    codec_put_u16(&body, node->config.number);
+    codec_put_u64(&body, self->record.epoch);
+    self->request = (struct node_request){.done = on_reply, .ctx = node, .admin = true};
+    self->asked_ns = node->host.now_ns;
+    self->is_asking =
+        node_request_start(node, &self->request, META_RANGE, buffer_view(&body)) == OK;
+}
+
+void master_tick(struct node *node)
+{
+    struct node_master_state *self = &node->master;
+    update(node);
+    if (self->doubt_ns == 0 || self->is_asking || self->is_cut_off ||
+        node->membership.prepared < LEVEL_MASTER)
+        return;
+    if (!has_passed(node, self->asked_ns, self->named.is_pending ? ASK_SOON_MS : ASK_LATER_MS))
+        return;
+    if (!self->is_confirmed || successor_of(node, self->record.number) != 0) ask(node);
+}
+
+void master_close(struct node *node)
+{
+    if (node->master.is_asking) node_request_cancel(node, &node->master.request);
+}
+
+/* ---- at the leader of range 0 ---- */
+
+/* One broken connection may be a fault of the network. Two mean that the process has ended, long before the failure
+ * detector says so. */
+static bool must_replace(const struct node *node, struct codec_reader *in)
+{
+    const struct master_record *record = &node->master.record;
+    enum reason reason = codec_get_u8(in);
+    uint16_t sender = codec_get_u16(in);
+    bool is_current = codec_get_u64(in) == record->epoch && !in->failed;
+    if (is_gone(node, record->number)) return true;
+    if (reason == REASON_DISCONNECTED && is_current)
+        return sender != node->config.number && !is_connected(node, record->number);
+    return reason == REASON_REPLACE && is_current;
+}
+
+static ticket_t propose(struct node *node, struct master_record record)
+{
+    struct buffer value = BUFFER_ON_STACK(RECORD_SIZE);
+    put_record(&value, record);
+    /* a full disk must not keep clients at a dead master */
+    if (node_admit_removal(node, RECORD_SIZE) != OK) return 0;
+    node_txn_begin(node);
+    return node_txn_end(node,
+        node_put_value(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(META_MASTER_KEY),
+            &(struct value){.bytes = buffer_view(&value)}));
+}
+
+ticket_t master_execute(struct node *node, struct bytes body, struct buffer *reply)
+{
+    const struct group *meta = node->host.groups[META_RANGE];
+    struct master_record record = node->master.record;
+    ASSERT(node_serves(node, META_RANGE));
+    struct master_record next = {successor_of(node, record.number), record.epoch + 1};
+    ticket_t ticket = 0;
+    /* an entry that is not applied may have a newer record; the sender asks again */
+    if (meta->raft.last == meta->applied && next.number != 0 &&
+        must_replace(node, &(struct codec_reader){.rest = body}))
+        ticket = propose(node, next);
+    codec_put_u8(reply, '+');
+    put_record(reply, ticket != 0 ? next : record);
+    return ticket != 0 ? ticket : node_read_ticket(node, META_RANGE, NODE_COMMITTED);
+}

@@ -1,0 +1,197 @@
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/array.h"
+#include "base/logger.h"
+#include "base/units.h"
+#include "modules/pubsub/messages.h"
+#include "server/redis/sentinel.h"
+
+/* The events of a Sentinel. Each node publishes what it sees to its own clients only, and writes each message for one
+ * client, because a member's address depends on the client's network and on TLS.
+ *
+ * The RESP port shares its channels with applications, so it has only +switch-master. */
+
+enum {
+    NAMES_MAX = 64,
+    NAME_SIZE = 128,
+    MEMBERS_EVERY_MS = 200,
+    ADDRESS_SIZE = MEMBERS_ADDRESS_MAX + 16,
+    PAYLOAD_SIZE = NAME_SIZE + 4 * ADDRESS_SIZE,
+};
+
+struct known_member {
+    uint16_t number;
+    bool is_reached, has_sentinel;
+};
+
+struct sentinel_events {
+    uint16_t master; /* that was named last */
+    uint64_t members_ns; /* when the members were last compared with: */
+    ARRAY(struct known_member) members;
+    struct asked_name {
+        char text[NAME_SIZE]; /* empty: the slot is free */
+        uint64_t asked_ns;
+    } names[NAMES_MAX];
+};
+
+static bool is_configured(const struct server *server, struct bytes name)
+{
+    struct bytes other;
+    for (const char *list = server->config.sentinel_names; sentinel_next_name(&list, &other);) {
+        if (bytes_equal(name, other)) return true;
+    }
+    return false;
+}
+
+/* NULL: no memory. */
+static struct sentinel_events *events_of(struct server *server)
+{
+    if (server->sentinel_events == NULL)
+        server->sentinel_events = calloc(1, sizeof *server->sentinel_events);
+    return server->sentinel_events;
+}
+
+void sentinel_note_name(struct server *server, struct bytes name)
+{
+    struct sentinel_events *events = events_of(server);
+    if (events == NULL || name.size >= NAME_SIZE || is_configured(server, name)) return;
+    struct asked_name *slot = &events->names[0];
+    for (struct asked_name *other = slot; other < events->names + NAMES_MAX; other++) {
+        bool is_same = bytes_equal(name, bytes_of_text(other->text));
+        if (is_same || other->asked_ns < slot->asked_ns) slot = other;
+        if (is_same) break;
+    }
+    snprintf(slot->text, sizeof slot->text, "%.*s", (int)name.size, (const char *)name.at);
+    slot->asked_ns = server->now_ns;
+}
+
+/* Sends "HEAD NAME TAIL" once for each name of the service. */
+static void send_named(
+    struct session *session, const char *channel, const char *head, const char *tail)
+{
+    const struct server *server = session->server;
+    const char *list = server->config.sentinel_names;
+    /* the patterns of applications are spared where Sentinel clients have a port of their own */
+    bool has_patterns =
+        session->client.is_sentinel || address_is_off(server->config.sentinel_listen);
+    for (uint32_t asked = 0; asked < NAMES_MAX;) {
+        struct bytes name;
+        char payload[PAYLOAD_SIZE];
+        if (!sentinel_next_name(&list, &name))
+            name = bytes_of_text(server->sentinel_events->names[asked++].text);
+        if (name.size == 0) continue;
+        snprintf(payload, sizeof payload, "%s%.*s %s", head, (int)name.size, (const char *)name.at,
+            tail);
+        client_send_event(&session->client, channel, payload, has_patterns);
+    }
+}
+
+static void write_address(const struct instance *instance, char text_out[ADDRESS_SIZE])
+{
+    snprintf(text_out, ADDRESS_SIZE, "%s %u", instance->endpoint.host, instance->endpoint.port);
+}
+
+/* Sends an event about a member as a replica, or as a Sentinel. */
+static void send_member(struct session *session, const struct sentinel_view *view,
+    const struct node_member *member, bool as_sentinel, const char *channel)
+{
+    struct instance instance, master = sentinel_master_for(session, view, view->master.number);
+    char head[PAYLOAD_SIZE], address[ADDRESS_SIZE], name[ADDRESS_SIZE];
+    if (!sentinel_instance(session, member, as_sentinel, &instance) ||
+        member->number == (as_sentinel ? view->self->number : master.number))
+        return;
+    snprintf(name, sizeof name, "%s:%u", instance.endpoint.host, instance.endpoint.port);
+    if (as_sentinel) endpoint_id(session->server->node, member->number, name);
+    write_address(&instance, address);
+    snprintf(head, sizeof head, "%s %s %s @ ", as_sentinel ? "sentinel" : "slave", name, address);
+    write_address(&master, address);
+    send_named(session, channel, head, address);
+}
+
+static void send_switch(struct session *session, const struct sentinel_view *view, uint16_t from)
+{
+    struct instance old = sentinel_master_for(session, view, from);
+    struct instance new = sentinel_master_for(session, view, view->master.number);
+    char old_text[ADDRESS_SIZE], new_text[ADDRESS_SIZE], text[2 * ADDRESS_SIZE];
+    if (!endpoint_reaches_others(session, view->self)) return;
+    write_address(&old, old_text);
+    write_address(&new, new_text);
+    if (session->client.is_sentinel) {
+        if (!old.is_reached) send_named(session, "+sdown", "master ", old_text);
+        snprintf(text, sizeof text, "%llu", (unsigned long long)view->master.epoch);
+        client_send_event(&session->client, "+new-epoch", text, true);
+        send_named(session, "+failover-end", "master ", old_text);
+    }
+    snprintf(text, sizeof text, "%s %s", old_text, new_text);
+    send_named(session, "+switch-master", "", text);
+}
+
+static void publish_switch(struct server *server, const struct sentinel_view *view, uint16_t from)
+{
+    const char *name = node_member_name(server->node, view->master.number);
+    log_info("Sentinel clients are sent to another master", "member=%s epoch=%llu",
+        text_or_empty(name), (unsigned long long)view->master.epoch);
+    LIST_EACH (&server->sessions, struct session, link, session) {
+        if (session->client.subscriptions > 0) send_switch(session, view, from);
+    }
+}
+
+static void publish_member(struct server *server, const struct sentinel_view *view,
+    const struct node_member *member, bool as_sentinel, const char *channel)
+{
+    LIST_EACH (&server->sessions, struct session, link, session) {
+        if (session->client.subscriptions > 0 && session->client.is_sentinel)
+            send_member(session, view, member, as_sentinel, channel);
+    }
+}
+
+/* A new member is announced once it is reached, so that a client can connect to it at once. */
+static void compare_member(
+    struct server *server, const struct sentinel_view *view, const struct node_member *member)
+{
+    struct sentinel_events *events = server->sentinel_events;
+    struct known_member now = {
+        member->number, node_reaches(server->node, member->number), member->sentinel[0] != '\0'};
+    size_t index = 0;
+    while (index < events->members.count && events->members.at[index].number != member->number)
+        index++;
+    if (index == events->members.count) {
+        if (!now.is_reached || !ARRAY_ROOM(&events->members, 1)) return;
+        events->members.at[events->members.count++] = (struct known_member){.is_reached = true};
+        publish_member(server, view, member, false, "+slave");
+    }
+    struct known_member *known = &events->members.at[index];
+    if (now.has_sentinel && !known->has_sentinel)
+        publish_member(server, view, member, true, "+sentinel");
+    if (now.is_reached != known->is_reached) {
+        publish_member(server, view, member, false, now.is_reached ? "-sdown" : "+sdown");
+        publish_member(server, view, member, true, now.is_reached ? "-sdown" : "+sdown");
+    }
+    *known = now;
+}
+
+void sentinel_tick(struct server *server)
+{
+    struct sentinel_events *events = events_of(server);
+    struct node_master master = node_master(server->node);
+    if (events == NULL || master.is_pending) return;
+    bool compares = !address_is_off(server->config.sentinel_listen) &&
+        server->now_ns - events->members_ns >= MEMBERS_EVERY_MS * MILLISECOND;
+    if (events->master == master.number && !compares) return;
+    struct sentinel_view *view = sentinel_view_take(server->node, master);
+    if (view == NULL) return; /* the next tick tries again */
+    if (events->master != master.number && events->master != 0)
+        publish_switch(server, view, events->master);
+    events->master = master.number;
+    for (uint32_t i = 0; i < view->count && compares; i++)
+        compare_member(server, view, &view->members[i]);
+    if (compares) events->members_ns = server->now_ns;
+    free(view);
+}
+
+void sentinel_close(struct server *server)
+{
+    if (server->sentinel_events != NULL) free(server->sentinel_events->members.at);
+    free(server->sentinel_events);
+}
