@@ -31,6 +31,12 @@ static uint32_t sort_in(
     return kept + 1;
 }
 
+static bool is_incoming(const struct raft_config *config, uint16_t number)
+{
+    return config->old_count > 0 && array_has_u16(config->voters, config->voter_count, number) &&
+        !array_has_u16(config->old_voters, config->old_count, number);
+}
+
 /* Whoever the configuration names, also one that the table here does not know yet: a replica that is not named gives up
  * its data. */
 static uint32_t replicas_of(struct group *group, struct node_replica out[REPLICAS_TOLD])
@@ -43,6 +49,7 @@ static uint32_t replicas_of(struct group *group, struct node_replica out[REPLICA
     if (named) {
         out[count++] = (struct node_replica){.number = self,
             .voter = raft_config_is_voter(&raft->config, self),
+            .is_incoming = is_incoming(&raft->config, self),
             .local = true,
             .faulty = health_is_faulty(group->health),
             .whole = copy_is_whole(group),
@@ -53,6 +60,7 @@ static uint32_t replicas_of(struct group *group, struct node_replica out[REPLICA
         const struct raft_progress *progress = &raft->progress[i];
         struct node_replica replica = {.number = progress->node,
             .voter = raft_config_is_voter(&raft->config, progress->node),
+            .is_incoming = is_incoming(&raft->config, progress->node),
             .whole = copy_of_peer_is_whole(group, progress),
             .match = progress->match};
         count = sort_in(out, count, &replica);
@@ -75,8 +83,9 @@ static size_t encode(const struct range_report *report, struct index_hash hash, 
         &out, (report->settled ? REPORT_CONFIG_COMMITTED : 0) | (report->joint ? REPORT_JOINT : 0));
     for (uint32_t i = 0; i < report->count; i++) {
         const struct node_replica *from = &report->replicas[i];
-        codec_put_u64(
-            &out, from->number | (uint64_t)from->voter << 16 | (uint64_t)from->whole << 17);
+        codec_put_u64(&out,
+            from->number | (uint64_t)from->voter << 16 | (uint64_t)from->whole << 17 |
+                (uint64_t)from->is_incoming << 18);
         codec_put_u64(&out, from->match);
     }
     return out.size;
@@ -231,6 +240,7 @@ static bool decode(const struct node *node, uint16_t leader, struct bytes body,
             .number = (uint16_t)word,
             .voter = (word >> 16 & 1) != 0,
             .whole = (word >> 17 & 1) != 0,
+            .is_incoming = (word >> 18 & 1) != 0,
             .match = codec_get_u64(&in),
             .local = (uint16_t)word == node->config.number,
         };

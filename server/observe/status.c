@@ -44,7 +44,7 @@ static void range_of(
         const struct node_replica *replica = &range.replicas[i];
         json_begin_object(json, NULL);
         report_node_name(json, "name", server->node, replica->number);
-        json_put_text(json, "role", replica->voter ? "voter" : "learner");
+        json_put_text(json, "role", replica->voter && !replica->is_incoming ? "voter" : "learner");
         json_put_uint(json, "match", replica->match);
         json_put_bool(json, "local", replica->local);
         json_put_bool(json, "faulty", replica->faulty);

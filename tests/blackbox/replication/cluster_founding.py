@@ -8,7 +8,7 @@ import socket
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import Cluster, ClusterNode, NodeExited, check, main  # noqa: E402
+from cluster import Cluster, ClusterNode, NodeExited, check, eventually, main  # noqa: E402
 
 SMALL = ["--memory", "16MiB", "--log-bytes", "256MiB", "--ranges", "2"]
 SOON = ["--join-timeout", "1s"]
@@ -61,6 +61,17 @@ def test_lists_that_differ_found_nothing():
         lists = {a: [a, b], b: [b, a], c: [c, d], d: [c, d, "127.0.0.1:1"], alone: [alone]}
         for said in start_together([new_node(cluster, peer, seeds, SOON) for peer, seeds in lists.items()]):
             check(said is not None and "within 1 second" in said, said)
+
+
+def test_two_of_three_listed_voters_elect_a_leader():
+    """The promotion of a new voter takes a moment, in which the founder is still needed for every majority."""
+    with Cluster(3, ranges=64, settle=False) as cluster:
+        def voters(node):
+            return min(sum(each["role"] == "voter" for each in group["replicas"]) for group in node.status()["ranges"])
+
+        eventually(lambda: all(voters(node) == 3 for node in cluster))
+        cluster[0].kill9()
+        eventually(lambda: all(group["leader"] in ("n2", "n3") for group in cluster[1].status()["ranges"]), 10)
 
 
 main()
