@@ -242,6 +242,15 @@ value may stand in quotes.
 *--http* HOST:PORT, DURAMEN_HTTP, default 127.0.0.1:7380
 	address of the HTTP interface, metrics and dashboard, or off
 
+*--sentinel-listen* HOST:PORT, DURAMEN_SENTINEL_LISTEN
+	address of a port that is only a Sentinel; it takes TLS if tls-listen is set
+
+*--unixsocket* PATH, DURAMEN_UNIXSOCKET
+	Unix socket for Redis clients on this machine
+
+*--unixsocketperm* MODE, DURAMEN_UNIXSOCKETPERM, default 700
+	permissions of that socket, in octal
+
 *--tls-listen* HOST:PORT, DURAMEN_TLS_LISTEN
 	address for Redis clients with TLS; if it is the same as listen, that port takes both
 
@@ -274,6 +283,9 @@ value may stand in quotes.
 
 *--advertise-http* HOST:PORT, DURAMEN_ADVERTISE_HTTP
 	address that HTTP clients and the dashboard's links are sent to, if it is not http
+
+*--advertise-sentinel* HOST:PORT, DURAMEN_ADVERTISE_SENTINEL
+	address at which clients are told to reach this Sentinel, if it is not sentinel-listen
 
 *--join* HOST:PORT[,...], DURAMEN_JOIN
 	peer address of any running node of the cluster to join; needed only while the data directory is empty
@@ -382,6 +394,9 @@ value may stand in quotes.
 
 *--redis-cluster* auto|yes|no, DURAMEN_REDIS_CLUSTER, default auto
 	which Redis clients are redirected (-MOVED) to a key's leader: auto (those that sent CLUSTER SLOTS, CLUSTER SHARDS or ASKING), yes (all) or no (none)
+
+*--redis-version* X.Y.Z, DURAMEN_REDIS_VERSION, default 7.4.0
+	version of Redis that INFO, HELLO and scripts report; it changes no command
 
 *--sentinel-names* NAME[,...], DURAMEN_SENTINEL_NAMES, default mymaster,master,redis-master,redis,default,duramen
 	master names that SENTINEL MASTERS lists, for clients that look up their master there

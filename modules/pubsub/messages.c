@@ -400,15 +400,16 @@ void client_withhold(struct op_client *client)
 struct event {
     struct listener *listener;
     struct bytes channel, payload;
-    bool has_patterns;
+    bool to_catch_all;
 };
 
 static bool deliver_event(const void *ctx, enum topic_kind kind, struct bytes name)
 {
     const struct event *event = ctx;
     uint64_t work = 0;
+    if (!event->to_catch_all && bytes_have_prefix(name, bytes_of_text("*"))) return true;
     bool matches = kind == TOPIC_PATTERN
-        ? event->has_patterns && glob_match(name, event->channel, false, &work)
+        ? glob_match(name, event->channel, false, &work)
         : kind == TOPIC_CHANNEL && bytes_equal(name, event->channel);
     struct pubsub_message message = {
         .kind = kind, .topic = name, .channel = event->channel, .payload = event->payload};
@@ -417,10 +418,10 @@ static bool deliver_event(const void *ctx, enum topic_kind kind, struct bytes na
 }
 
 void client_send_event(
-    struct op_client *client, const char *channel, const char *payload, bool has_patterns)
+    struct op_client *client, const char *channel, const char *payload, bool to_catch_all)
 {
     struct event event = {waiter_find(client, &listens), bytes_of_text(channel),
-        bytes_of_text(payload), has_patterns};
+        bytes_of_text(payload), to_catch_all};
     if (event.listener != NULL)
         (void)subscriber_has_only(&event.listener->subscriber, deliver_event, &event);
 }

@@ -70,10 +70,10 @@ bool client_awaits_confirmation(const struct op_client *client);
 /* Withholds the client's output likewise, until the other nodes know of all that this node has subscribed to. */
 void client_withhold(struct op_client *client);
 
-/* Sends a message to this client alone, if it subscribes to the channel or, with `has_patterns`, to a pattern that
- * matches. */
+/* Sends a message to this client alone, once for each of its subscriptions that matches. A pattern that begins with
+ * `*` counts only with `to_catch_all`. */
 void client_send_event(
-    struct op_client *client, const char *channel, const char *payload, bool has_patterns);
+    struct op_client *client, const char *channel, const char *payload, bool to_catch_all);
 
 /* ---- MONITOR ---- */
 

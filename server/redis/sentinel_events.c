@@ -10,7 +10,8 @@
 /* The events of a Sentinel. Each node publishes what it sees to its own clients only, and writes each message for one
  * client, because a member's address depends on the client's network and on TLS.
  *
- * The RESP port shares its channels with applications, so it has only +switch-master. */
+ * The RESP port shares its channels with applications, so it has only the events of a change of master. An
+ * application's pattern `*` gets +switch-master alone, which Lettuce needs, and not even that if the node has a Sentinel port. */
 
 enum {
     NAMES_MAX = 64,
@@ -72,9 +73,8 @@ static void send_named(
 {
     const struct server *server = session->server;
     const char *list = server->config.sentinel_names;
-    /* the patterns of applications are spared where Sentinel clients have a port of their own */
-    bool has_patterns =
-        session->client.is_sentinel || address_is_off(server->config.sentinel_listen);
+    bool to_catch_all = session->client.is_sentinel ||
+        (address_is_off(server->config.sentinel_listen) && strcmp(channel, "+switch-master") == 0);
     for (uint32_t asked = 0; asked < NAMES_MAX;) {
         struct bytes name;
         char payload[PAYLOAD_SIZE];
@@ -83,7 +83,7 @@ static void send_named(
         if (name.size == 0) continue;
         snprintf(payload, sizeof payload, "%s%.*s %s", head, (int)name.size, (const char *)name.at,
             tail);
-        client_send_event(&session->client, channel, payload, has_patterns);
+        client_send_event(&session->client, channel, payload, to_catch_all);
     }
 }
 
@@ -125,6 +125,9 @@ static void send_switch(struct session *session, const struct sentinel_view *vie
     }
     snprintf(text, sizeof text, "%s %s", old_text, new_text);
     send_named(session, "+switch-master", "", text);
+    /* node-redis misspells +switch-master, and notices the change by these */
+    for (uint32_t i = 0; i < view->count; i++)
+        send_member(session, view, &view->members[i], false, "+slave");
 }
 
 static void publish_switch(struct server *server, const struct sentinel_view *view, uint16_t from)
