@@ -84,14 +84,17 @@ void masters_turn(struct machine *machine)
     }
     seen->turn_ns = cluster->now_ns;
     struct node_master named = node_master(machine->node);
-    if (named.is_pending || named.epoch == 0) return;
+    /* before the first change, a node may not know yet that all members have been upgraded */
+    if (named.is_pending ||
+        (named.epoch == 0 && (seen->owed_epoch < 2 || node_alone(machine->node))))
+        return;
     if (named.epoch < seen->epoch ||
         (named.epoch < seen->owed_epoch && cluster->now_ns - seen->woke_ns < AWAKE_NS)) {
         sim_cluster_violation(cluster, "m%u names the master of epoch %llu, which was replaced",
             machine->index, (unsigned long long)named.epoch);
     }
     seen->epoch = named.epoch;
-    if (named.is_guess) return;
+    if (named.is_guess || named.epoch == 0) return;
     if (named.epoch > masters->epoch) note_change(cluster, named);
     if (named.epoch == masters->epoch && named.number != masters->number) {
         sim_cluster_violation(cluster, "epoch %llu has the masters %u and %u",

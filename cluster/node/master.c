@@ -140,10 +140,10 @@ static bool is_cut_off(struct node *node)
 
 /* ---- what this node names ---- */
 
+/* Nothing is stored that an older release would misread, so it is enough that all members run a newer one. */
 static bool uses_record(const struct node *node)
 {
-    return !node->membership.alone &&
-        (node->membership.prepared >= LEVEL_MASTER || !node_knows_level(node));
+    return !node->membership.alone && node->membership.table.goal >= LEVEL_MASTER;
 }
 
 static bool wants_change(const struct node *node)
@@ -157,13 +157,22 @@ static bool wants_change(const struct node *node)
 static uint16_t guess(const struct node *node, uint16_t master)
 {
     uint16_t other = 0;
-    if (!node_knows_level(node)) return node->config.number;
     if (node->master.is_cut_off) {
         if (node_reaches(node, master)) other = successor_beyond(node, master);
     } else if (is_gone(node, master) || (uses_record(node) && wants_change(node))) {
         other = successor_of(node, master);
     }
     return other != 0 ? other : master;
+}
+
+static bool has_doubt(const struct node *node)
+{
+    const struct node_master_state *self = &node->master;
+    uint16_t master = self->record.number;
+    /* after a start the table may be too old to have the cluster's level */
+    if (!uses_record(node)) return !node->membership.alone && !node_is_announced(node);
+    return !self->is_confirmed || self->is_cut_off || wants_change(node) ||
+        !is_connected(node, master) || is_gone(node, master);
 }
 
 static void doubt_anew(struct node *node)
@@ -177,44 +186,44 @@ static void doubt_anew(struct node *node)
 static void update(struct node *node)
 {
     struct node_master_state *self = &node->master;
-    uint16_t master = self->record.number, own = node->config.number;
+    uint16_t own = node->config.number;
     bool was_cut_off = self->is_cut_off;
     self->is_cut_off = !node->membership.alone && is_cut_off(node);
     if (self->updated_ns == 0 || has_passed(node, self->updated_ns, STALL_MS) ||
         was_cut_off != self->is_cut_off)
         doubt_anew(node);
     self->updated_ns = node->host.now_ns;
-    if (!uses_record(node)) {
-        self->named = (struct node_master){.number = guess(node, own)};
-        self->is_confirmed = true;
+    bool is_recorded = uses_record(node);
+    uint16_t master = is_recorded ? self->record.number : own;
+    if (!is_recorded) self->is_confirmed = false;
+    if (!has_doubt(node)) {
         self->doubt_ns = 0;
-        return;
+    } else if (self->doubt_ns == 0) {
+        self->doubt_ns = node->host.now_ns;
     }
-    if (self->is_confirmed && !self->is_cut_off && !wants_change(node) &&
-        is_connected(node, master) && !is_gone(node, master)) {
-        self->named = (struct node_master){.number = master, .epoch = self->record.epoch};
-        self->doubt_ns = 0;
-        return;
-    }
-    if (self->doubt_ns == 0) self->doubt_ns = node->host.now_ns;
-    self->named.is_pending = !has_passed(node, self->doubt_ns, NODE_MASTER_WAIT_MS);
+    self->named.is_pending =
+        self->doubt_ns != 0 && !has_passed(node, self->doubt_ns, NODE_MASTER_WAIT_MS);
     if (self->named.is_pending) return;
     uint16_t number = guess(node, master);
-    self->named = (struct node_master){
-        .number = number, .epoch = self->record.epoch, .is_guess = number != master};
+    self->named = (struct node_master){.number = number,
+        .epoch = is_recorded ? self->record.epoch : 0,
+        .is_guess = number != master};
     /* this node has sent its clients away, and must not call them back when the majority returns */
-    if (master == own && number != own) self->refused_epoch = self->record.epoch;
+    if (is_recorded && master == own && number != own) self->refused_epoch = self->record.epoch;
 }
 
 struct node_master node_master(struct node *node)
 {
     struct node_master named = node->master.named;
-    if (node_long_command(node, node->config.number) == NULL) {
-        update(node);
-        return node->master.named;
+    if (node_long_command(node, node->config.number) != NULL) {
+        named.is_pending = named.number == 0; /* no reply could be read before the command ends */
+        return named;
     }
-    /* no reply of the leader could be read before the command ends */
-    named.is_pending = named.number == 0;
+    update(node);
+    named = node->master.named;
+    /* the process may have stalled since this turn began */
+    named.is_pending |= uses_record(node) &&
+        host_clock_ns(&node->host) - node->host.now_ns >= STALL_MS * MILLISECOND;
     return named;
 }
 
@@ -271,9 +280,7 @@ void master_tick(struct node *node)
 {
     struct node_master_state *self = &node->master;
     update(node);
-    if (self->doubt_ns == 0 || self->is_asking || self->is_cut_off ||
-        node->membership.prepared < LEVEL_MASTER)
-        return;
+    if (self->doubt_ns == 0 || self->is_asking || self->is_cut_off || !uses_record(node)) return;
     if (!has_passed(node, self->asked_ns, self->named.is_pending ? ASK_SOON_MS : ASK_LATER_MS))
         return;
     if (!self->is_confirmed || successor_of(node, self->record.number) != 0) ask(node);
