@@ -5,6 +5,7 @@ import contextlib
 import os
 import signal
 import ssl
+import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -224,6 +225,22 @@ def test_an_upgrade_brings_the_sentinels_together() -> None:
             eventually(lambda: len(sentinel(cluster[0]).must("SENTINEL", "SENTINELS", SERVICE)) == 2)
     finally:
         Node.program = DURAMEN
+
+
+@labels("long")
+def test_a_client_on_another_network_is_told_an_address_that_it_reaches() -> None:
+    if not can_cut():
+        skip("further networks need root, namespaces and nftables")
+    with Cluster(0, links=True, args=("--requirepass", "secret"), ranges=4, settle=False) as cluster:
+        for _ in range(2):
+            node = cluster.add(start=False)
+            node.addresses["--listen"] = "0.0.0.0:7379"
+            node.start()
+        subprocess.run([*node.place.wrapper, "ip", "address", "add", "10.98.0.2/32", "dev", "lo"], check=True)
+        for asked, told in ((node.place.address, cluster[0].place.address), ("10.98.0.2", "10.98.0.2")):
+            with node.inside(), Client(7379, asked) as client:
+                client.must("AUTH", "secret")
+                check(client.must("SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE) == [told.encode(), b"7379"], asked)
 
 
 def test_the_sentinel_port_is_only_a_sentinel() -> None:
