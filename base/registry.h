@@ -167,6 +167,7 @@ enum wire_type { REGISTRY_WIRE_TYPES(REGISTRY_ONE) WIRE_TYPES };
     ONE(PUBSUB_WORD, 64) \
     ONE(USERS_WORD, 65) /* new versions of the ACL users */ \
     ONE(QUOTA_WORD, 66) \
+    ONE(SENTINEL_WORD, 67) /* names of services that clients have asked for */ \
     ONE(CURSOR_WORD, 80) /* cursors of scans */ \
     ONE(SECRET_WORD, 96) /* rotation of the cluster secret */ \
     BLOCK(ERRAND_WORDS, 128, 128) /* executables that run on another node */

@@ -232,9 +232,11 @@ static void name_sentinel(const struct server *server, char out[MEMBERS_ADDRESS_
     if (config->advertise_sentinel != NULL) {
         snprintf(out, MEMBERS_ADDRESS_MAX, "%s", config->advertise_sentinel);
     } else if (resp != NULL && !address_has_name(resp)) {
-        snprintf(out, MEMBERS_ADDRESS_MAX, "%.*s%s", (int)(strrchr(resp, ':') - resp), resp, strrchr(server->sentinel_text, ':'));
+        snprintf(out, MEMBERS_ADDRESS_MAX, "%.*s%s", (int)(strrchr(resp, ':') - resp), resp,
+            strrchr(server->sentinel_text, ':'));
     } else {
-        announce(server, resp != NULL ? resp : config->sentinel_listen, server->sentinel_text, MEMBERS_ADDRESS_MAX, out);
+        announce(server, resp != NULL ? resp : config->sentinel_listen, server->sentinel_text,
+            MEMBERS_ADDRESS_MAX, out);
     }
 }
 

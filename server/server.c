@@ -76,18 +76,21 @@ static int bind_all(struct server *server)
         code = address_bind(server, "http", config->http, true, &server->http_fd, &bound,
             server->http_text, sizeof server->http_text);
     if (code == 0 && (tls == NULL || tls->sentinel_fd < 0))
-        code = address_bind(server, "sentinel-listen", config->sentinel_listen, true, &server->sentinel_fd, &bound,
-            server->sentinel_text, sizeof server->sentinel_text);
+        code = address_bind(server, "sentinel-listen", config->sentinel_listen, true,
+            &server->sentinel_fd, &bound, server->sentinel_text, sizeof server->sentinel_text);
     if (code == 0) code = peer_open(server);
     if (code == 0) peer_name_addresses(server);
     return code == 0 ? address_refuse_same(server) : code;
 }
 
-static int listen_for_resp(struct server *server, int fd, loop_accept_fn *take, const char *flag, const char *address)
+static int listen_for_resp(
+    struct server *server, int fd, loop_accept_fn *take, const char *flag, const char *address)
 {
-    if (fd < 0 || (listen(fd, LISTEN_BACKLOG) == 0 && loop_listen(server->loop, fd, take, server) == OK))
+    if (fd < 0 ||
+        (listen(fd, LISTEN_BACKLOG) == 0 && loop_listen(server->loop, fd, take, server) == OK))
         return 0;
-    return SERVER_FAIL(EXIT_FAILED, "--%s %s cannot be listened on: %m; choose another port", flag, address);
+    return SERVER_FAIL(
+        EXIT_FAILED, "--%s %s cannot be listened on: %m; choose another port", flag, address);
 }
 
 static int start_listening(struct server *server)
@@ -95,9 +98,12 @@ static int start_listening(struct server *server)
     const struct server_config *config = &server->config;
     int code = listen_for_resp(server, server->listen_fd, session_take, "listen", config->listen);
     if (code == 0)
-        code = listen_for_resp(server, server->sentinel_fd, session_take_for_sentinel, "sentinel-listen", config->sentinel_listen);
+        code = listen_for_resp(server, server->sentinel_fd, session_take_for_sentinel,
+            "sentinel-listen", config->sentinel_listen);
     if (code == 0) code = unix_socket_bind(server);
-    if (code == 0) code = listen_for_resp(server, server->unix_fd, session_take, "unixsocket", config->unixsocket);
+    if (code == 0)
+        code = listen_for_resp(
+            server, server->unix_fd, session_take, "unixsocket", config->unixsocket);
     if (code != 0) return code;
     if (server->http_fd >= 0 &&
         (listen(server->http_fd, LISTEN_BACKLOG) != 0 || http_open(server, server->http_fd) != OK))
@@ -382,6 +388,7 @@ static int open_node(struct server *server, struct folder *folder)
         .unwatch = loop_unwatch};
     err = errands_open(&server->op, &executables);
     module_register(&secret_module);
+    module_register(&sentinel_module);
     if (err != OK || server->op.users == NULL || op_messages(&server->op) == NULL)
         return SERVER_FAIL(EXIT_FAILED, "out of memory");
     uint32_t classes;
@@ -438,7 +445,8 @@ static void print_ready(const struct server *server)
         buffer_printf(&line, "ready");
         for (size_t i = 0; i < (tls != NULL ? 5u : 3u); i++)
             buffer_printf(&line, " %s=%s", addresses[i][0], addresses[i][2]);
-        if (!address_is_off(server->sentinel_text)) buffer_printf(&line, " sentinel=%s", server->sentinel_text);
+        if (!address_is_off(server->sentinel_text))
+            buffer_printf(&line, " sentinel=%s", server->sentinel_text);
         buffer_printf(&line, "\n");
     }
     output_save("-", &line);

@@ -159,7 +159,9 @@ static uint16_t guess(const struct node *node, uint16_t master)
     uint16_t other = 0;
     if (node->master.is_cut_off) {
         if (node_reaches(node, master)) other = successor_beyond(node, master);
-    } else if (is_gone(node, master) || (uses_record(node) && wants_change(node))) {
+    } else if ((is_gone(node, master) &&
+                   has_passed(node, node->master.replied_ns, NODE_MASTER_WAIT_MS)) ||
+        (uses_record(node) && wants_change(node))) {
         other = successor_of(node, master);
     }
     return other != 0 ? other : master;
@@ -171,7 +173,7 @@ static bool has_doubt(const struct node *node)
     uint16_t master = self->record.number;
     /* after a start the table may be too old to have the cluster's level */
     if (!uses_record(node)) return !node->membership.alone && !node_is_announced(node);
-    return !self->is_confirmed || self->is_cut_off || wants_change(node) ||
+    return self->replied_ns == 0 || self->is_cut_off || wants_change(node) ||
         !is_connected(node, master) || is_gone(node, master);
 }
 
@@ -179,7 +181,8 @@ static void doubt_anew(struct node *node)
 {
     struct node_master_state *self = &node->master;
     if (self->is_asking) node_request_cancel(node, &self->request);
-    self->is_asking = self->is_confirmed = false;
+    self->is_asking = false;
+    self->replied_ns = 0;
     self->doubt_ns = node->host.now_ns;
 }
 
@@ -195,7 +198,7 @@ static void update(struct node *node)
     self->updated_ns = node->host.now_ns;
     bool is_recorded = uses_record(node);
     uint16_t master = is_recorded ? self->record.number : own;
-    if (!is_recorded) self->is_confirmed = false;
+    if (!is_recorded) self->replied_ns = 0;
     if (!has_doubt(node)) {
         self->doubt_ns = 0;
     } else if (self->doubt_ns == 0) {
@@ -208,15 +211,18 @@ static void update(struct node *node)
     self->named = (struct node_master){.number = number,
         .epoch = is_recorded ? self->record.epoch : 0,
         .is_guess = number != master};
-    /* this node has sent its clients away, and must not call them back when the majority returns */
-    if (is_recorded && master == own && number != own) self->refused_epoch = self->record.epoch;
+    /* clients that a guess has sent away must not be called back; a minority leaves that to the master */
+    if (is_recorded && number != master && (master == own || !self->is_cut_off))
+        self->refused_epoch = self->record.epoch;
 }
 
 struct node_master node_master(struct node *node)
 {
     struct node_master named = node->master.named;
     if (node_long_command(node, node->config.number) != NULL) {
-        named.is_pending = named.number == 0; /* no reply could be read before the command ends */
+        /* until the command ends, this node learns only which members still send something */
+        named.is_pending = named.number != node->config.number &&
+            has_passed(node, heard_ns(node, named.number), NODE_MASTER_WAIT_MS);
         return named;
     }
     update(node);
@@ -253,7 +259,7 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
     node->master.is_asking = false;
     if (outcome != NODE_REPLIED || reply.size == 0 || reply.at[0] != '+') return;
     take_record(node, bytes_skip(reply, 1));
-    node->master.is_confirmed = true;
+    node->master.replied_ns = node->host.now_ns;
 }
 
 static void ask(struct node *node)
@@ -261,7 +267,7 @@ static void ask(struct node *node)
     struct node_master_state *self = &node->master;
     enum reason reason = REASON_CONFIRM;
     /* a node that has just started, or was cut off, has its connections yet to make */
-    if (self->is_confirmed && !is_connected(node, self->record.number))
+    if (self->replied_ns != 0 && !is_connected(node, self->record.number))
         reason = REASON_DISCONNECTED;
     if (wants_change(node)) reason = REASON_REPLACE;
     struct buffer body = BUFFER_ON_STACK(16);
@@ -283,7 +289,7 @@ void master_tick(struct node *node)
     if (self->doubt_ns == 0 || self->is_asking || self->is_cut_off || !uses_record(node)) return;
     if (!has_passed(node, self->asked_ns, self->named.is_pending ? ASK_SOON_MS : ASK_LATER_MS))
         return;
-    if (!self->is_confirmed || successor_of(node, self->record.number) != 0) ask(node);
+    if (self->replied_ns == 0 || successor_of(node, self->record.number) != 0) ask(node);
 }
 
 void master_close(struct node *node)

@@ -13,7 +13,7 @@ struct node_master {
     uint64_t epoch;
     bool is_guess; /* this node cannot get the change recorded, and names the likely successor */
     /* `number` may be out of date, and the leader of range 0 is being asked. Wait for the reply before you tell a
-     * client. This lasts at most NODE_MASTER_WAIT_MS. */
+     * client. This lasts at most NODE_MASTER_WAIT_MS, or until this node's long command ends. */
     bool is_pending;
 };
 

@@ -378,7 +378,8 @@ struct node_master_state {
     uint64_t refused_epoch; /* this node wants another master than that of this epoch */
     uint64_t updated_ns, asked_ns;
     uint64_t doubt_ns; /* since when the record is in doubt; 0: it is not */
-    bool is_confirmed; /* the leader has replied since the last start, stall or partition */
+    uint64_t
+        replied_ns; /* the leader's last reply; 0: none since the last start, stall or partition */
     bool is_cut_off, is_asking;
     struct node_request request;
 };

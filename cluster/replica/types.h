@@ -32,7 +32,8 @@ typedef bool past_entry_fn(void *ctx, const struct past_entry *entry);
 struct node_replica {
     uint16_t number;
     bool voter;
-    bool is_incoming; /* a new voter during joint consensus: the old voters still need their own majority */
+    bool
+        is_incoming; /* a new voter during joint consensus: the old voters still need their own majority */
     bool local;
     bool faulty; /* known to be under repair */
     bool whole; /* as its leader knows: it lives and has all of the range, log and data */

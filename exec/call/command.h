@@ -103,6 +103,7 @@ struct command {
     uint32_t member_at;
     uint32_t inner_at; /* see COMMAND_WRAPS */
     bool allow_busy; /* needs no data, and may run within another client's long command (busy.h) */
+    bool allow_busy_sentinel; /* the same, but only on the Sentinel port */
     const char *group; /* for COMMAND DOCS, such as "generic"; NULL: that of its family */
     /* All ACL categories, such as "@read @string @fast", where they do not follow from flags and group. */
     const char *categories;

@@ -331,7 +331,9 @@ bool op_submit_while_busy(struct op_client *client, uint32_t argc, const struct 
     struct call call = client_call(client, NULL, argc, argv);
     size_t before = answer_size(&call.answer);
     ASSERT(call.host->busy.is_serving && !client->in_flight && !client->blocked);
-    if (!resolve(&call, NULL) || !call.command->allow_busy) return false;
+    if (!resolve(&call, NULL)) return false;
+    if (!call.command->allow_busy && !(client->is_sentinel && call.command->allow_busy_sentinel))
+        return false;
     struct plan plan = dispatch(&call, &(struct origin){.kind = FROM_CLIENT});
     if (plan.action == PLAN_REFUSE) refuse(&call, plan);
     if (plan.action != PLAN_RUN) return plan.action == PLAN_REFUSE;

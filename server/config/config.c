@@ -164,7 +164,8 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "which Redis clients are redirected (-MOVED) to a key's leader: auto (those that sent "
         "CLUSTER SLOTS, CLUSTER SHARDS or ASKING), yes (all) or no (none)",
         .words = "auto|yes|no"},
-    {"redis-version", "X.Y.Z", OPTION_VERSION, FIELD(server.redis_version), REDIS_COMPATIBLE_VERSION,
+    {"redis-version", "X.Y.Z", OPTION_VERSION, FIELD(server.redis_version),
+        REDIS_COMPATIBLE_VERSION,
         "version of Redis that INFO, HELLO and scripts report; it changes no command"},
     {"sentinel-names", "NAME[,...]", OPTION_HOSTS, FIELD(server.sentinel_names),
         "mymaster,master,redis-master,redis,default,duramen",

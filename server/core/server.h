@@ -114,7 +114,8 @@ static inline bool server_config_has_tls(const struct server_config *config)
 }
 
 /* What INFO and HELLO tell this client that it has reached. */
-static inline const char *server_redis_mode(const struct server_config *config, const struct op_client *client)
+static inline const char *server_redis_mode(
+    const struct server_config *config, const struct op_client *client)
 {
     if (client->is_sentinel) return "sentinel";
     return config->redis_cluster == REDIS_CLUSTER_YES ? "cluster" : "standalone";

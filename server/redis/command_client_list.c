@@ -246,6 +246,7 @@ static bool meets(const struct conditions *conditions, enum field field,
 static bool matches(
     const struct filter *filter, const struct session *session, const struct session *asking)
 {
+    if (session->client.is_sentinel != asking->client.is_sentinel) return false;
     for (enum field field = FIELD_ID; field < FIELDS; field++) {
         if (filter->wanted.values[field] != NULL && !meets(&filter->wanted, field, session, asking))
             return false;

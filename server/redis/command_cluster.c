@@ -201,7 +201,8 @@ static bool topology_take(struct call *call, struct topology *topology, bool rep
 /* False: CLUSTER commands are switched off, and an error was answered. */
 static bool is_enabled(struct call *call)
 {
-    bool is_probe = call->client->door == &session_door && probe_is_refused(call_session(call), PROBE_CLUSTER);
+    bool is_probe =
+        call->client->door == &session_door && probe_is_refused(call_session(call), PROBE_CLUSTER);
     if (call_server(call)->config.redis_cluster != REDIS_CLUSTER_NO && !is_probe) return true;
     return reply_error(call, "This instance has cluster support disabled");
 }

@@ -104,7 +104,7 @@ static void run_client_pause(struct call *call)
     struct client_pause *pause = &server->pause;
     bool all = call->argc == 3 || argument_is(call->argv[3], "all");
     int64_t ms;
-    if (call->argc > 4) {
+    if (call->argc > 4 || call->client->is_sentinel) {
         reply_wrong_subcommand(call);
     } else if (!all && !argument_is(call->argv[3], "write")) {
         reply_error(call, "CLIENT PAUSE mode must be WRITE or ALL");

@@ -287,8 +287,7 @@ static void run_sentinel(struct call *call)
 bool sentinel_refuse_unknown(struct session *session, uint32_t argc, const struct bytes *argv)
 {
     static const char *const known[] = {"acl", "auth", "client", "command", "hello", "info", "ping",
-        "psubscribe", "punsubscribe", "quit", "role", "sentinel", "shutdown", "subscribe",
-        "unsubscribe", NULL};
+        "psubscribe", "punsubscribe", "quit", "role", "sentinel", "subscribe", "unsubscribe", NULL};
     if (argument_index(argv[0], known) >= 0) return false;
     if (argument_is(argv[0], "publish")) {
         session_refuse(

@@ -636,8 +636,8 @@ static void run_lolwut(struct call *call)
     if (rings > 16) rings = 16;
     for (uint32_t i = 0; i <= 2 * rings; i++)
         buffer_printf(&text, i < rings ? "( " : i == rings ? "o" : " )");
-    buffer_printf(
-        &text, "\nDuramen %s, as Redis ver. %s\n", release_own.version, call_server(call)->config.redis_version);
+    buffer_printf(&text, "\nDuramen %s, as Redis ver. %s\n", release_own.version,
+        call_server(call)->config.redis_version);
     reply_verbatim_and_free(call, &text);
 }
 
@@ -748,7 +748,7 @@ const struct command commands_server[] = {
         "O(1)", "List all modules loaded by the server"},
     {"role", 1, COMMAND_FAST | COMMAND_LOADING, NO_KEYS, run_role, "", "2.8.12", "O(1)",
         "Return the role of the instance in the context of replication",
-        .categories = "@admin @fast @dangerous"},
+        .categories = "@admin @fast @dangerous", .allow_busy_sentinel = true},
     {"save", 1, COMMAND_ADMIN | COMMAND_FOLLOWS | COMMAND_NO_MULTI, NO_KEYS, run_save, "", "1.0.0",
         "O(1)", "Succeeds at once: every write is on disk already"},
     {"shutdown", -1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, NO_KEYS, run_shutdown,

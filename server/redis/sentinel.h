@@ -2,6 +2,7 @@
 #define SERVER_REDIS_SENTINEL_H
 
 #include "cluster/node/master.h"
+#include "exec/call/module.h"
 #include "server/redis/endpoint.h"
 
 /* The cluster as clients of Sentinel see it (docs/decisions/0063-all-sentinels-name-one-master.md). */
@@ -36,7 +37,8 @@ bool sentinel_next_name(const char **list, struct bytes *name_out);
 
 /* ---- server/redis/sentinel_events.c ---- */
 
-/* A client has asked for this service, so events are published under that name too. */
+extern struct module sentinel_module;
+/* A client has asked for this service, so all nodes publish their events under that name too. */
 void sentinel_note_name(struct server *server, struct bytes name);
 /* Publishes what has changed since the last call. */
 void sentinel_tick(struct server *server);

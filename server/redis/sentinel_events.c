@@ -2,8 +2,10 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/codec.h"
 #include "base/logger.h"
 #include "base/units.h"
+#include "cluster/node/level.h"
 #include "modules/pubsub/messages.h"
 #include "server/redis/sentinel.h"
 
@@ -11,12 +13,15 @@
  * client, because a member's address depends on the client's network and on TLS.
  *
  * The RESP port shares its channels with applications, so it has only the events of a change of master. An
- * application's pattern `*` gets +switch-master alone, which Lettuce needs, and not even that if the node has a Sentinel port. */
+ * application's pattern `*` gets +switch-master alone, which Lettuce needs, and not even that if the node has
+ * a Sentinel port. */
 
 enum {
     NAMES_MAX = 64,
     NAME_SIZE = 128,
+    NAMES_SIZE = 1 + NAMES_MAX * NAME_SIZE,
     MEMBERS_EVERY_MS = 200,
+    SHARE_EVERY_MS = 5000,
     ADDRESS_SIZE = MEMBERS_ADDRESS_MAX + 16,
     PAYLOAD_SIZE = NAME_SIZE + 4 * ADDRESS_SIZE,
 };
@@ -30,6 +35,7 @@ struct sentinel_events {
     uint16_t master; /* that was named last */
     uint64_t members_ns; /* when the members were last compared with: */
     ARRAY(struct known_member) members;
+    uint64_t shared_ns; /* when the names were last sent to the other members */
     struct asked_name {
         char text[NAME_SIZE]; /* empty: the slot is free */
         uint64_t asked_ns;
@@ -53,19 +59,73 @@ static struct sentinel_events *events_of(struct server *server)
     return server->sentinel_events;
 }
 
-void sentinel_note_name(struct server *server, struct bytes name)
+/* ---- names of the service ---- */
+
+/* Returns the name's slot, or else a free one, or else the one that was asked for longest ago. */
+static struct asked_name *slot_for(struct sentinel_events *events, struct bytes name)
 {
-    struct sentinel_events *events = events_of(server);
-    if (events == NULL || name.size >= NAME_SIZE || is_configured(server, name)) return;
     struct asked_name *slot = &events->names[0];
     for (struct asked_name *other = slot; other < events->names + NAMES_MAX; other++) {
-        bool is_same = bytes_equal(name, bytes_of_text(other->text));
-        if (is_same || other->asked_ns < slot->asked_ns) slot = other;
-        if (is_same) break;
+        if (bytes_equal(name, bytes_of_text(other->text))) return other;
+        if (other->asked_ns < slot->asked_ns) slot = other;
     }
+    return slot;
+}
+
+/* Returns whether the name is new. */
+static bool keep_name(struct server *server, struct bytes name, bool is_own)
+{
+    struct sentinel_events *events = events_of(server);
+    if (events == NULL || name.size == 0 || name.size >= NAME_SIZE || is_configured(server, name))
+        return false;
+    struct asked_name *slot = slot_for(events, name);
+    bool is_new = !bytes_equal(name, bytes_of_text(slot->text));
+    /* what the nodes repeat to each other must not push out what clients ask for */
+    if (!is_own && slot->asked_ns != 0) return false;
     snprintf(slot->text, sizeof slot->text, "%.*s", (int)name.size, (const char *)name.at);
     slot->asked_ns = server->now_ns;
+    return is_new;
 }
+
+/* A client may ask one Sentinel and listen at the others. Messages get lost and nodes restart, so all names are
+ * repeated from time to time. */
+static void share_names(struct server *server)
+{
+    struct sentinel_events *events = server->sentinel_events;
+    struct buffer list = BUFFER_ON_STACK(NAMES_SIZE);
+    events->shared_ns = server->now_ns;
+    codec_put_u8(&list, SENTINEL_WORD);
+    for (const struct asked_name *name = events->names; name < events->names + NAMES_MAX; name++) {
+        if (name->asked_ns == 0) continue;
+        codec_put_bytes(&list, bytes_of(name->text, strlen(name->text) + 1));
+    }
+    if (list.size == 1 || node_level(server->node) < LEVEL_MASTER) return;
+    for (uint16_t number = node_joined(server->node); number > 0; number--) {
+        if (number == node_number(server->node) || !node_reaches(server->node, number)) continue;
+        node_tell(server->node, number, buffer_view(&list), bytes_of("", 0));
+    }
+}
+
+void sentinel_note_name(struct server *server, struct bytes name)
+{
+    if (keep_name(server, name, true)) share_names(server);
+}
+
+static void on_names(struct op_host *host, uint16_t from, struct bytes message)
+{
+    (void)from;
+    struct bytes list = bytes_skip(message, 1);
+    for (const uint8_t *end; (end = memchr(list.at, 0, list.size)) != NULL;) {
+        struct bytes name = bytes_of(list.at, (size_t)(end - list.at));
+        (void)keep_name(host->ctx, name, false);
+        list = bytes_skip(list, name.size + 1);
+    }
+}
+
+struct module sentinel_module = {
+    .message = on_names, .message_first = SENTINEL_WORD, .message_last = SENTINEL_WORD};
+
+/* ---- events ---- */
 
 /* Sends "HEAD NAME TAIL" once for each name of the service. */
 static void send_named(
@@ -178,7 +238,9 @@ void sentinel_tick(struct server *server)
 {
     struct sentinel_events *events = events_of(server);
     struct node_master master = node_master(server->node);
-    if (events == NULL || master.is_pending) return;
+    if (events == NULL) return;
+    if (server->now_ns - events->shared_ns >= SHARE_EVERY_MS * MILLISECOND) share_names(server);
+    if (master.is_pending) return;
     bool compares = !address_is_off(server->config.sentinel_listen) &&
         server->now_ns - events->members_ns >= MEMBERS_EVERY_MS * MILLISECOND;
     if (events->master == master.number && !compares) return;

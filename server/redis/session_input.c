@@ -60,7 +60,9 @@ static bool submit_while_busy(struct session *session, uint32_t argc, const stru
     if (session->tracker != NULL) session->tracker->taken++;
     if (op_submit_while_busy(&session->client, argc, argv)) return true;
     if (session->tracker != NULL) session->tracker->taken--;
-    if (!session->server->long_command.refuses || session->client.blocked) return false;
+    if (!session->server->long_command.refuses || session->client.blocked ||
+        session->client.is_sentinel)
+        return false;
     session_refuse(session, argc, argv,
         session->client.known ? "BUSY " BUSY_TEXT : "NOAUTH Authentication required.");
     return true;

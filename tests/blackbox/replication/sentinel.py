@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterator
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import Cluster, ClusterNode, can_cut  # noqa: E402
+from cluster import KEEP_LEADER, Cluster, ClusterNode, can_cut  # noqa: E402
 from cluster_load import Load  # noqa: E402
 from lib import DURAMEN, Client, ConnectionLost, Node, RespError, check, eventually, labels, main, skip  # noqa: E402
 from pki import Pki, tls_port  # noqa: E402
@@ -51,11 +51,10 @@ def named(nodes: list[ClusterNode]) -> set[int]:
 
 
 class Subscriber:
-    """Asks for the master once and then listens, as Jedis does."""
+    """Listens to a Sentinel's events. It does not ask for the master there: Lettuce asks only one Sentinel."""
 
     def __init__(self, client: Client, command: str = "SUBSCRIBE", topic: str = "+switch-master") -> None:
         self.client = client
-        master_port(client)
         client.must(command, topic)
 
     def events(self) -> Iterator[tuple[str, list[str]]]:
@@ -82,7 +81,7 @@ def subscribers(nodes: list[ClusterNode]) -> list[Subscriber]:
 def three(links: bool = False) -> Iterator[tuple[Cluster, list[int]]]:
     with Cluster(3, links=links, args=OWN_PORT, ranges=4) as cluster:
         ports = [node.resp_port for node in cluster]
-        check(named(cluster.nodes) == {ports[0]}, "the founder is the first master")
+        check(master_port(sentinel(cluster[0])) == ports[0], "the founder is the first master")
         yield cluster, ports
 
 
@@ -176,9 +175,43 @@ def test_a_master_that_has_lost_the_majority_does_not_call_its_clients_back() ->
 
 
 @labels("long")
+def test_a_master_that_was_replaced_without_a_majority_does_not_come_back() -> None:
+    with Cluster(2, args=OWN_PORT, ranges=4) as cluster:
+        ports = [node.resp_port for node in cluster]
+        check(named(cluster.nodes) == {ports[0]})
+        listener = Subscriber(sentinel(cluster[1]))
+        cluster[0].kill9()
+        check(listener.next_switch() == (ports[0], ports[1]))
+        cluster[0].start()
+        eventually(lambda: named(cluster.nodes) == {ports[1]})
+        check(listener.switches() == [])
+
+
+@labels("long")
+def test_a_busy_node_is_a_sentinel_until_the_master_falls_silent() -> None:
+    with Cluster(3, args=(*OWN_PORT, *KEEP_LEADER, "--busy-reply-threshold", "100"), ranges=4) as cluster:
+        eventually(lambda: cluster[2].run("leader", "transfer", "n3").code == 0)
+        worker, other, asker = cluster[2].client(), cluster[2].client(), sentinel(cluster[2])
+        worker.send("EVAL", "while true do end", 1, "key")
+        eventually(lambda: isinstance(other.cmd("PING"), RespError))
+        for _ in range(30):
+            check(asker.must_all([("CLIENT", "SETNAME", "app"), ("PING",)]) == ["OK", "PONG"])
+            check(master_port(asker) == cluster[0].resp_port)
+            time.sleep(0.1)
+        cluster[0].kill9()
+        eventually(lambda: master_port(sentinel(cluster[1])) == cluster[1].resp_port)
+        time.sleep(0.5)
+        asker.send("SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE)
+        time.sleep(0.5)
+        other.must("SCRIPT", "KILL")
+        check(int(asker.read()[1]) == cluster[1].resp_port, "the reply waits, and does not name the dead master")
+
+
+@labels("long")
 def test_members_without_a_replica_of_range_0_follow() -> None:
     with Cluster(7, args=OWN_PORT, ranges=4) as cluster:
         ports = [node.resp_port for node in cluster]
+        check(named(cluster.nodes) == {ports[0]})
         for old, stop in ((0, signal.SIGKILL), (1, signal.SIGTERM)):
             listeners = subscribers(cluster.nodes[old + 1:])
             cluster[old].signal(stop)
@@ -217,6 +250,7 @@ def test_an_upgrade_brings_the_sentinels_together() -> None:
                 node.program, node.args = DURAMEN, [*node.args, *OWN_PORT]
                 node.restart()
                 if node is not cluster[0]:
+                    master_port(sentinel(node))
                     listeners.append((node.resp_port, Subscriber(sentinel(node))))
                 cluster.settle()
             for port, listener in listeners:
@@ -260,7 +294,9 @@ def test_the_sentinel_port_is_only_a_sentinel() -> None:
             check([fields(other)["port"] for other in asker.must("SENTINEL", "REPLICAS", "shop")] == [str(cluster[1].resp_port)])
         check(client.must("SENTINEL", "RESET", "s*") == 1 and "its own cluster" in str(client.cmd("SENTINEL", "REMOVE", "shop")))
 
+        check("subcommand" in str(client.cmd("CLIENT", "PAUSE", 1000)))
         everything = Subscriber(client, "PSUBSCRIBE", "*")
+        check(resp.must("CLIENT", "KILL", "TYPE", "pubsub") == 0)
         check(resp.must("PUBLISH", "+switch-master", SERVICE) == 0 == resp.must("PUBSUB", "NUMPAT"))
         check(list(everything.events()) == [], "the channels of applications do not reach the Sentinel port")
         third = cluster.add(args=("--advertise-sentinel", "sentinel.example:26379"))
