@@ -155,7 +155,8 @@ static uint64_t batch_size(const struct call *call, struct collection *stream)
 }
 
 /* With ~ entries go in batches, which are counted from the first entry ever, as Redis has them in nodes. So most
- * commands leave the head of the stream alone. */
+ * commands leave the head of the stream alone. DELREF and ACKED take single entries, but only from the batches that
+ * are wholly within the limit. */
 static uint64_t whole_batches(
     const struct call *call, struct collection *stream, const struct trim *trim, uint64_t count)
 {
@@ -164,20 +165,23 @@ static uint64_t whole_batches(
     uint64_t limit = most < LIMIT_MAX / BATCHES_MAX ? BATCHES_MAX * most : LIMIT_MAX;
     if (trim->limited) limit = (uint64_t)trim->limit;
     if (limit != 0 && count > limit) count = limit;
-    if (count == length || trim->references > REFERENCES_KEPT) return count;
-    uint64_t batch = batch_size(call, stream);
+    bool by_entry = trim->references > REFERENCES_KEPT;
+    if (count == length || (by_entry && (limit == 0 || limit >= length))) return count;
+    uint64_t batch = batch_size(call, stream), end = by_entry ? limit : count;
     /* A limit below one batch would never trim, so the limit becomes the batch. A short stream is left alone, as in
      * Redis. */
-    if (limit != 0 && limit < batch) return count == limit && length >= 2 * batch ? count : 0;
-    uint64_t begun = (stream_state(stream)->added - length + count) % batch;
-    return count > begun ? count - begun : 0;
+    if (limit != 0 && limit < batch) return end == limit && length >= 2 * batch ? count : 0;
+    uint64_t begun = (stream_state(stream)->added - length + end) % batch;
+    end = end > begun ? end - begun : 0;
+    return count < end ? count : end;
 }
 
 /* How far a trim has come. It begins zeroed, and only a slice of a build ends before the trim does. */
 struct trimming {
     bool begun;
-    uint64_t wanted, removed, passed, older;
-    struct stream_id old_first, next;
+    uint64_t wanted, removed, passed;
+    uint64_t groups; /* that DELREF has finished with */
+    struct stream_id next;
 };
 _Static_assert(sizeof(struct trimming) <= BUILD_STATE_SIZE, "it is the state of a build");
 
@@ -210,49 +214,25 @@ static bool trim_acknowledged(
     return true;
 }
 
-/* After trimming: removes the pending entries below the first entry that is left, also those of entries that were
- * deleted earlier. Those below `old_first` can be any number, so one command removes only some of them. */
-static bool delete_references(
-    struct call *call, struct collection *stream, const struct trim *trim, struct trimming *done)
-{
-    enum { OLDER_MAX = 10000 };
-    struct stream_id end = stream_state(stream)->first;
-    bool empty = collection_count(stream) == 0;
-    if (trim->by == TRIM_BY_ID && (empty || stream_id_compare(trim->id_min, end) < 0)) {
-        end = trim->id_min;
-        if (stream_id_is_zero(end)) return true;
-    }
-    (void)stream_id_decrement(&end); /* of an empty stream: wraps around to the highest id */
-    struct stream_group group = {0};
-    struct stream_pending pending;
-    while (stream_group_next(stream, &group)) {
-        struct stream_span span = {STREAM_ID_MIN, end};
-        while (stream_pending_take(stream, group.number, STREAM_ANY_CONSUMER, &span, 0, &pending)) {
-            if (stream_id_compare(pending.id, done->old_first) < 0 && ++done->older > OLDER_MAX) {
-                span.first = done->old_first;
-            } else {
-                (void)stream_pending_remove(stream, group.number, pending.id);
-                if (!build_goes_on(call, 0)) return false;
-            }
-        }
-    }
-    return true;
-}
-
-/* Before a replayed trim of `count` entries: removes their pending entries. Redis keeps those of entries that were
- * deleted earlier. */
-static bool delete_replayed_references(struct call *call, struct collection *stream, uint64_t count)
+/* Before a trim: removes the pending entries of the entries that it will remove. Those of entries that were deleted
+ * earlier stay pending, as in Redis, so that their consumers learn of the loss. */
+static bool delete_references(struct call *call, struct collection *stream, struct trimming *done)
 {
     struct stream_group group = {0};
     struct stream_pending pending;
-    while (count > 0 && stream_group_next(stream, &group)) {
+    for (uint64_t index = 0; stream_group_next(stream, &group); index++) {
+        if (index < done->groups) continue;
         struct stream_span span = {stream_state(stream)->first, STREAM_ID_MAX};
+        if (!stream_id_is_zero(done->next)) span.first = done->next;
         while (stream_pending_take(stream, group.number, STREAM_ANY_CONSUMER, &span, 0, &pending) &&
-            stream_rank(stream, pending.id) < count) {
-            if (!stream_find(stream, pending.id, NULL)) continue;
-            (void)stream_pending_remove(stream, group.number, pending.id);
+            stream_rank(stream, pending.id) < done->wanted) {
+            done->next = pending.id;
             if (!build_goes_on(call, 0)) return false;
+            if (stream_find(stream, pending.id, NULL))
+                (void)stream_pending_remove(stream, group.number, pending.id);
         }
+        done->groups++;
+        done->next = STREAM_ID_MIN;
     }
     return true;
 }
@@ -261,24 +241,20 @@ static bool delete_replayed_references(struct call *call, struct collection *str
 static bool continue_trim(
     struct call *call, struct collection *stream, const struct trim *trim, struct trimming *done)
 {
-    bool by_entry = trim->references == REFERENCES_NONE && stream_group_count(stream) > 0;
     if (!done->begun) {
-        done->old_first =
-            collection_count(stream) > 0 ? stream_state(stream)->first : STREAM_ID_MAX;
+        done->begun = true;
         done->wanted = trim->by == TRIM_NOT ? 0 : surplus(stream, trim);
         if (done->wanted > 0 && trim->about)
             done->wanted = whole_batches(call, stream, trim, done->wanted);
-        if (call->replays && trim->references == REFERENCES_DELETED &&
-            !delete_replayed_references(call, stream, done->wanted))
-            return false;
-        done->begun = true;
-        done->removed = by_entry ? 0 : done->wanted;
-        stream_cut(stream, done->removed);
     }
-    if (by_entry) return done->wanted == 0 || trim_acknowledged(call, stream, trim, done);
-    return trim->references != REFERENCES_DELETED || call->replays ||
-        (done->removed == 0 && trim->by != TRIM_BY_ID) ||
-        delete_references(call, stream, trim, done);
+    if (done->wanted == 0) return true;
+    if (trim->references == REFERENCES_NONE && stream_group_count(stream) > 0)
+        return trim_acknowledged(call, stream, trim, done);
+    if (trim->references == REFERENCES_DELETED && !delete_references(call, stream, done))
+        return false;
+    done->removed = done->wanted;
+    stream_cut(stream, done->removed);
+    return true;
 }
 
 /* Returns how many entries have gone. */
@@ -593,7 +569,7 @@ const struct command commands_stream_write[] = {
         "O(log N) for each id", "Acknowledge entries for a group, and delete them from the stream",
         .variant = ACKNOWLEDGES},
     {"xadd", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xadd,
-        "key [NOMKSTREAM] [IDMPAUTO producer|IDMP producer iid] "
+        "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer iid] "
         "[(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) field value [field value]...",
         "5.0.0", "O(log N)", "Append an entry to a stream", .kind = KIND_EDIT},
     {"xcfgset", -2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_xcfgset,
@@ -608,7 +584,7 @@ const struct command commands_stream_write[] = {
         "key id [ENTRIESADDED count] [MAXDELETEDID id]", "5.0.0", "O(log N)",
         "Set the last id of a stream"},
     {"xtrim", -4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(DELETE), run_xtrim,
-        "key (MAXLEN|MINID) [=|~] bound [LIMIT count]", "5.0.0", "O(log N)",
+        "key (MAXLEN|MINID) [=|~] bound [LIMIT count] [KEEPREF|DELREF|ACKED]", "5.0.0", "O(log N)",
         "Remove the oldest entries of a stream"},
     {.name = NULL},
 };

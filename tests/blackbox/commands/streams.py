@@ -130,11 +130,28 @@ def check_newest_entry(client):
 
 
 def check_references_to_deleted_entries(client):
-    for threshold, left in (("MAXLEN 2", [6, 7]), ("MAXLEN 0", []), ("MINID 5", [5, 6, 7]), ("MINID 2", [2, 3, 4, 5, 6, 7])):
+    for threshold, left in (("MAXLEN 2", [1, 3, 5, 6, 7]), ("MAXLEN 0", [1, 3, 5]), ("MINID 4", [1, 3, 4, 5, 6, 7]),
+                            ("MINID 2", [1, 2, 3, 4, 5, 6, 7])):
         client.must_all([("DEL", "r"), ("XGROUP", "CREATE", "r", "g", 0, "MKSTREAM")] + [("XADD", "r", i, "f", "v") for i in range(1, 8)])
         client.must_all([("XREADGROUP", "GROUP", "g", "c", "STREAMS", "r", ">"), ("XDEL", "r", 1, 3, 5)])
         client.must("XTRIM", "r", *threshold.split(), "DELREF")
         same([id_of(pending[0])[0] for pending in client.must("XPENDING", "r", "g", "-", "+", 10)], left)
+
+
+def check_trims_of_many_references(client):
+    """The trim takes many slices of a build, which end within a group and among entries that were deleted before."""
+    count = 30000
+    client.must("EVAL", """for i = 1, ARGV[1] do redis.call('XADD', KEYS[1], i, 'f', 'v') end
+        for _, group in ipairs{'a', 'b', 'c'} do
+            redis.call('XGROUP', 'CREATE', KEYS[1], group, 0)
+            redis.call('XREADGROUP', 'GROUP', group, 'ann', 'COUNT', ARGV[1], 'STREAMS', KEYS[1], '>')
+        end
+        for i = 1, ARGV[1], 3 do redis.call('XDEL', KEYS[1], i) end""", 1, "many", count)
+    same(client.must("XTRIM", "many", "MINID", count - 2, "DELREF"), count * 2 // 3 - 2)
+    for group in "abc":
+        same([id_of(pending[0])[0] for pending in client.must("XPENDING", "many", group, "-", "+", count)],
+             [*range(1, count, 3), count - 1, count])
+    client.must("DEL", "many")
 
 
 def claim(key, idle_ms, *options, consumer="c"):
@@ -203,6 +220,7 @@ def test_on_one_node():
 @labels("long")
 def test_limits():
     with Node() as node, node.client() as client:
+        check_trims_of_many_references(client)
         most = b"x" * 2**23
         client.must("XADD", "s", 1, "f", most)
         client.must("XADD", "larger", 1, most, most * 2)
