@@ -16,6 +16,7 @@ extern const struct command commands_field_expiry[];
 extern const struct command commands_geo[];
 extern const struct command commands_hash[];
 extern const struct command commands_hyperloglog[];
+extern const struct command commands_increx[];
 extern const struct command commands_job[];
 extern const struct command commands_key[];
 extern const struct command commands_keyspace[];

@@ -86,7 +86,7 @@ bool acl_is_foreign_command(const struct acl_table *table, struct bytes name)
         "armset arnext arop arring arscan arseek arset bgrewriteaof client|import-source "
         "clusterscan cluster|cancelslotmigrations cluster|count-failure-reports cluster|flushslot "
         "cluster|getslotmigrations cluster|links cluster|migrateslots cluster|migration "
-        "cluster|slot-stats cluster|syncslots commandlog failover hotkeys increx migrate "
+        "cluster|slot-stats cluster|syncslots commandlog failover hotkeys migrate "
         "module|load module|loadex module|unload psync replicaof restore-asking "
         "script|debug sflush slaveof trimslots vadd vcard vdim vemb vgetattr vinfo "
         "vismember vlinks vrandmember vrange vrem vsetattr vsim xidmprecord";

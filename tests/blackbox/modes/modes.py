@@ -19,7 +19,7 @@ ARGUMENTS = {
     "BITFIELD": "t SET u8 0 1", "BITOP": "NOT {t} {t}2", "PFADD": "n a", "PFMERGE": "{t}3 {t}4", "HSET": "s a 1", "LPUSH": "s a",
     "ZADD": "s 1 a", "SPOP": "s", "HEXPIRE": "s 9 FIELDS 1 a",
     "EVAL": "return(1) 1 t", "FCALL": "one 1 t", "BLPOP": "s 0.01", "CLIENT TRACKING": "ON",
-    "MSETEX": "2 {t} 1 {t}2 2 EX 9", "DELIFEQ": "t v", "MOVE": "t 1",
+    "MSETEX": "2 {t} 1 {t}2 2 EX 9", "DELIFEQ": "t v", "INCREX": "n UBOUND 9 EX 9", "MOVE": "t 1",
     "JOB RUN": "look KEYS 1 t", "JOB SUBMIT": "look KEYS 1 t"}
 
 

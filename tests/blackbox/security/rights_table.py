@@ -8,7 +8,7 @@ for those. Behind a semicolon: `all R` or `all W`, the right to all keys of the 
 CALLS = """
 append W v|decr RW|decrby RW 1|get R|getdel RW|getex RW|getrange R 0 1|getset RW v|incr RW|incrby RW 1|incrbyfloat RW 1
 mget R R|mset W v W v|msetnx W v W v|psetex W 9999 v|set W v|set W get|set RW v ex 99 get|setex W 99 v|setnx W v
-delex W|delex W ifeq v|delifeq W v|digest R|msetex 2 W v W v nx|set W v ifeq v
+increx RW|increx RW byint 2 ex 9|delex W|delex W ifeq v|delifeq W v|digest R|msetex 2 W v W v nx|set W v ifeq v
 setrange W 0 v|strlen E|substr R 0 1|lcs R R
 bitcount R|bitfield R get u1 0|bitfield RW get u1 0 set u1 0 1|bitfield RW overflow sat incrby u1 0 1|bitfield_ro R get u1 0
 bitop and W R R|bitpos R 1|getbit R 0|setbit RW 0 1|pfadd W v|pfcount R R|pfdebug encoding RW|pfmerge RW R R
