@@ -25,6 +25,10 @@ const struct cjson_settings cjson_defaults = {.sparse_ratio = 2,
     .keep_buffer = true,
     .decode_invalid = true};
 
+/* A table whose metatable has this field is encoded as an array, even if it is empty. */
+#define ARRAY_MARK "__is_cjson_array"
+enum { ARRAY_METATABLE = 2 }; /* its place on the stack while arrays are decoded with it */
+
 /* What follows a backslash, and what that stands for. */
 static const char escapes[] = "\"\\/bfnrt", escaped[] = "\"\\/\b\f\n\r\t";
 
@@ -138,6 +142,18 @@ static int array_length(struct json *json)
     return 0;
 }
 
+/* Of the table on top. It asks no metamethod, because no script may run while the scratch buffer is in use. */
+static bool is_marked_array(lua_State *lua)
+{
+    if (!lua_getmetatable(lua, -1)) return false;
+    int metatable = lua_gettop(lua);
+    sandbox_unseal(lua, metatable);
+    (void)push_raw_field(lua, metatable, ARRAY_MARK);
+    bool marked = lua_toboolean(lua, -1);
+    lua_pop(lua, 2);
+    return marked;
+}
+
 static void encode_value(struct json *json);
 
 static void encode_object(struct json *json)
@@ -167,13 +183,15 @@ static void encode_table(struct json *json)
     if (!descend(json, json->settings->encode_depth))
         luaL_error(json->lua, "Cannot serialise, excessive nesting (%d)", json->depth);
     sandbox_unseal(json->lua, lua_gettop(json->lua));
-    int length = array_length(json);
-    for (int i = 1; i <= length; i++) {
-        put(json, i == 1 ? "[" : ",");
-        lua_rawgeti(json->lua, -1, i);
-        encode_value(json);
-    }
-    if (length > 0) {
+    bool marked = is_marked_array(json->lua);
+    int length = marked ? (int)lua_objlen(json->lua, -1) : array_length(json);
+    if (marked || length > 0) {
+        put(json, "[");
+        for (int i = 0; i < length; i++) {
+            if (i > 0) put(json, ",");
+            lua_rawgeti(json->lua, -1, i + 1);
+            encode_value(json);
+        }
         put(json, "]");
     } else {
         encode_object(json);
@@ -372,6 +390,10 @@ static void decode_table(struct json *json, bool object)
             (int)(json->at - json->text));
     }
     lua_newtable(lua);
+    if (!object && json->settings->marks_arrays) {
+        lua_pushvalue(lua, ARRAY_METATABLE);
+        (void)lua_setmetatable(lua, -2);
+    }
     struct token token = take_token(json);
     for (int index = 1; index > 1 || token.type != end; index++, token = take_token(json)) {
         if (object) {
@@ -408,6 +430,12 @@ static int cjson_decode(lua_State *lua)
     if (text.size >= 2 && (text.at[0] == 0 || text.at[1] == 0))
         return luaL_error(lua, "JSON parser does not support UTF-16 or UTF-32");
     json.text = json.at = (const char *)text.at;
+    if (json.settings->marks_arrays) {
+        lua_createtable(lua, 0, 1);
+        lua_pushboolean(lua, true);
+        lua_setfield(lua, ARRAY_METATABLE, ARRAY_MARK);
+        sandbox_seal(lua);
+    }
     decode_value(&json, take_token(&json));
     struct token token = take_token(&json);
     if (token.type != T_END) refuse_token(&json, "the end", token);
@@ -492,12 +520,18 @@ static int cjson_decode_invalid_numbers(lua_State *lua)
     return set_switch(lua, &settings_arguments(lua, 1)->decode_invalid, false);
 }
 
+static int cjson_decode_array_with_array_mt(lua_State *lua)
+{
+    return set_switch(lua, &settings_arguments(lua, 1)->marks_arrays, false);
+}
+
 static int cjson_new(lua_State *lua);
 
 /* The settings are on top of the table, and are popped. */
 static void fill(lua_State *lua)
 {
     static const luaL_Reg functions[] = {{"encode", cjson_encode}, {"decode", cjson_decode},
+        {"decode_array_with_array_mt", cjson_decode_array_with_array_mt},
         {"encode_sparse_array", cjson_encode_sparse_array},
         {"encode_max_depth", cjson_encode_max_depth}, {"decode_max_depth", cjson_decode_max_depth},
         {"encode_number_precision", cjson_encode_number_precision},

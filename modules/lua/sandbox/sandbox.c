@@ -35,8 +35,7 @@ static int refuse_unknown(lua_State *lua)
         lua, "Script attempted to access nonexistent global variable '%s'", lua_tostring(lua, 2));
 }
 
-/* Replaces the table on top by a seal of it. */
-static void seal(lua_State *lua)
+void sandbox_seal(lua_State *lua)
 {
     int real = lua_gettop(lua);
     lua_newtable(lua);
@@ -102,7 +101,7 @@ static void show_metatable(lua_State *lua, int shown)
     lua_createtable(lua, 0, 1);
     lua_pushvalue(lua, shown);
     lua_setfield(lua, -2, "__index");
-    seal(lua);
+    sandbox_seal(lua);
     lua_setfield(lua, -2, "__metatable");
     lua_pop(lua, 1);
 }
@@ -145,7 +144,7 @@ static void add_libraries(lua_State *lua, int globals)
             lua_newtable(lua);
         }
         libraries[i].fill(lua);
-        seal(lua);
+        sandbox_seal(lua);
         lua_setfield(lua, globals, libraries[i].name);
     }
     copy_field(lua, globals, "redis", globals, "server");
@@ -182,7 +181,7 @@ static void push_loading_globals(lua_State *lua)
         lua_newtable(lua);
         redis_fill_loading(lua, name);
         make_strict(lua);
-        seal(lua);
+        sandbox_seal(lua);
         lua_setfield(lua, globals, name);
     }
     make_strict(lua);
@@ -206,7 +205,7 @@ void sandbox_open(lua_State *lua)
     lua_settop(lua, globals);
 
     lua_pushvalue(lua, globals);
-    seal(lua);
+    sandbox_seal(lua);
     show_metatable(lua, globals + 1);
     lua_pushvalue(lua, -1);
     lua_setfield(lua, globals, "_G");

@@ -27,6 +27,7 @@ struct compiled {
 struct cjson_settings {
     int sparse_convert, sparse_ratio, sparse_safe;
     int encode_depth, decode_depth, precision, keep_buffer, encode_invalid, decode_invalid;
+    int marks_arrays; /* decode_array_with_array_mt */
 };
 
 struct interpreter {
@@ -106,6 +107,8 @@ void scratch_push(struct interpreter *interpreter, lua_State *lua);
 void sandbox_open(lua_State *lua);
 /* Globals are those of the loading of a library, or those of runs again. Allocates nothing. */
 void sandbox_set_loading(lua_State *lua, bool loading);
+/* Replaces the table on top by a read-only view of it. */
+void sandbox_seal(lua_State *lua);
 /* Raises if the table is read-only. */
 void sandbox_check_writable(lua_State *lua, int index);
 /* Replaces a read-only table by the one that has its content, which no script must get. */

@@ -296,6 +296,25 @@ Test(script_libraries, cjson)
     is("cjson.new().encode_number_precision(2), cjson.encode(1.234)", "2,1.234");
 }
 
+#define MARKING "(function() cjson.decode_array_with_array_mt(true) "
+
+Test(script_libraries, cjson_keeps_arrays)
+{
+    is(MARKING "return cjson.encode(cjson.decode('[[],{},{\"a\":[]},[1]]')) end)()",
+        "[[],{},{\"a\":[]},[1]]");
+    is("cjson.decode_array_with_array_mt(), cjson.encode(cjson.decode('[]'))", "false,{}");
+    is(MARKING "local t = cjson.decode('[1]') t[1] = nil t.x = 1 return cjson.encode(t) end)()",
+        "[]");
+    is(MARKING "return cjson.encode(setmetatable({}, getmetatable(cjson.decode('[]')))) end)()",
+        "[]");
+    is(MARKING "return cjson.encode(setmetatable(cjson.decode('[]'), nil)) end)()", "{}");
+    is(MARKING "return getmetatable(cjson.decode('[]')).__is_cjson_array end)()", "true");
+    is(MARKING "getmetatable(cjson.decode('[]')).__is_cjson_array = false end)()",
+        "Attempt to modify a readonly table");
+    is(MARKING "return cjson.encode(cjson.new().decode('[]')) end)()", "{}");
+    is("cjson.encode(setmetatable({}, {__is_cjson_array = true}))", "[]");
+}
+
 Test(script_libraries, cmsgpack)
 {
     is("hex(cmsgpack.pack(127, 128, 65536, -32, -128, -129, -2^40, 0.5, 0.1))",
