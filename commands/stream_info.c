@@ -125,9 +125,8 @@ static void run_consumers(struct call *call)
 
 /* ---- STREAM ---- */
 
-/* Two fields, and a third if some entries are `released`. Those of a whole group name their consumer. */
-static void show_pending(
-    const struct report *report, uint64_t group, uint64_t consumer, uint64_t released)
+/* Two fields for a consumer. Three for a whole group, whose entries name their consumer. */
+static void show_pending(const struct report *report, uint64_t group, uint64_t consumer)
 {
     struct answer *answer = &report->call->answer;
     struct stream_span span = STREAM_ALL;
@@ -136,7 +135,10 @@ static void show_pending(
     bool any = consumer == STREAM_ANY_CONSUMER;
     uint64_t count = 0;
     show_pending_count(report, "pel-count", group, consumer);
-    if (released > 0) reply_integer_field(report->call, "nacked-count", (int64_t)released);
+    if (any) {
+        reply_integer_field(
+            report->call, "nacked-count", (int64_t)stream_released_count(report->stream, group));
+    }
     answer_text(answer, "pending");
     size_t array = answer_array_begin(answer);
     for (; count < report->most && has_room(report) &&
@@ -161,15 +163,14 @@ static void show_whole_consumer(
     show_name(report, 5, consumer->name);
     reply_integer_field(report->call, "seen-time", consumer->seen_ms);
     reply_integer_field(report->call, "active-time", consumer->active_ms);
-    show_pending(report, group, consumer->number, 0);
+    show_pending(report, group, consumer->number);
 }
 
 static void show_whole_group(const struct report *report, const struct stream_group *group)
 {
-    uint64_t released = stream_released_count(report->stream, group->number);
-    show_name(report, released > 0 ? 8 : 7, group->name);
+    show_name(report, 8, group->name);
     show_progress(report, group);
-    show_pending(report, group->number, STREAM_ANY_CONSUMER, released);
+    show_pending(report, group->number, STREAM_ANY_CONSUMER);
     answer_text(&report->call->answer, "consumers");
     show_consumers(report, group->number, show_whole_consumer);
 }
@@ -190,11 +191,12 @@ static void show_state(const struct report *report)
     show_id(report, "recorded-first-entry-id", state->first);
 }
 
-/* Six fields. Valkey lacks them and some clients refuse unknown ones, so they are only for a stream that uses them. */
+/* Six fields. */
 static void show_dedup(const struct report *report, const struct stream_dedup *dedup)
 {
-    uint64_t iids = stream_iid_count(report->stream, dedup);
-    uint64_t producers = stream_producer_count(report->stream, dedup);
+    bool used = dedup->number != 0;
+    uint64_t iids = used ? stream_iid_count(report->stream, dedup) : 0;
+    uint64_t producers = used ? stream_producer_count(report->stream, dedup) : 0;
     reply_integer_field(report->call, "idmp-duration", (int64_t)dedup->duration_s);
     reply_integer_field(report->call, "idmp-maxsize", (int64_t)dedup->iids_max);
     /* a producer whose iids have all expired may still be stored */
@@ -238,9 +240,9 @@ static void run_stream(struct call *call)
     bool full = call->argc > 3;
     if (!open_report(call, &report) || (full && !parse_full(call, &report.most))) return;
     struct stream_dedup dedup = stream_dedup_get(report.stream);
-    answer_map(&call->answer, (full ? 9u : 10u) + (dedup.number != 0 ? 6u : 0u));
+    answer_map(&call->answer, full ? 15 : 16);
     show_state(&report);
-    if (dedup.number != 0) show_dedup(&report, &dedup);
+    show_dedup(&report, &dedup);
     if (full) {
         answer_text(&call->answer, "entries");
         reply_entries(call, report.stream, STREAM_ALL, 0, report.most);

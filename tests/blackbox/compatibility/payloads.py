@@ -197,6 +197,8 @@ NOT_VALUES = {
     "an expiry beyond Redis' times": b"\x18" + b"\xff" * 7 + b"\x7f\1\1\1a\1b",
 }
 
+NO_IDEMPOTENT_IDS = [100, 100, 0, 0, 0, 0]  # the fields of XINFO STREAM that Redis 7.0 lacks
+
 
 def content(client, expiries=False):
     kind = client.must("TYPE", "k")
@@ -210,7 +212,8 @@ def content(client, expiries=False):
     if kind == "stream":
         groups = [group[:10] for group in client.must("XINFO", "GROUPS", "k")]
         pending = [[each[:2] + each[3:] for each in client.must("XPENDING", "k", group[1], "-", "+", 99)] for group in groups]
-        return kind, client.must("XRANGE", "k", "-", "+"), client.must("XINFO", "STREAM", "k")[6:-6], groups, pending
+        state = client.must("XINFO", "STREAM", "k")[6:-6]
+        return kind, client.must("XRANGE", "k", "-", "+"), state[:8], state[9::2] or NO_IDEMPOTENT_IDS, groups, pending
     if kind == "set":
         return kind, sorted(client.must("SMEMBERS", "k"))
     return kind, client.must("LRANGE", "k", 0, -1) if kind == "list" else client.must("GET", "k")

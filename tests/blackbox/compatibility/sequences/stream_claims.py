@@ -7,9 +7,6 @@ from .streams import FUTURE, some, word_of
 
 PEER = "redis"
 HOUR = 3600000
-# Redis always shows these. Duramen shows them only for a stream or a group that has other values, as Valkey has none.
-UNUSED = [{b"idmp-duration": 100, b"idmp-maxsize": 100, b"pids-tracked": 0, b"iids-tracked": 0, b"iids-added": 0,
-           b"iids-duplicates": 0}, {b"nacked-count": 0}]
 
 
 def sequence(rng):
@@ -62,7 +59,7 @@ def sequence(rng):
 
 
 def comparable(reply):
-    """Without UNUSED fields, and without how far a group has read, where Redis and Valkey differ."""
+    """Without how far a group has read, where Redis and Valkey differ."""
     if not isinstance(reply, Aggregate):
         return reply
     items = [comparable(item) for item in reply.items]
@@ -70,9 +67,6 @@ def comparable(reply):
         return Aggregate(reply.head, items)
     fields = {word_of(name): (name, value) for name, value in zip(items[::2], items[1::2])}
     dropped = [b"lag", b"entries-read"]
-    for unused in UNUSED:
-        if all(name in fields and fields[name][1] == b":%d\r\n" % value for name, value in unused.items()):
-            dropped += unused
     return Aggregate(reply.head[:1], [item for name, pair in fields.items() if name not in dropped for item in pair])
 
 
@@ -88,4 +82,4 @@ def without_idle_times(reply, ordered):
 def canonical(command, reply):
     if command[0] == b"XREADGROUP":
         return without_idle_times(reply, ordered=command[4:6] != [b"CLAIM", b"0"])
-    return comparable(streams.canonical(command, reply))
+    return comparable(streams.without_times(command, reply))

@@ -154,6 +154,7 @@ def sequence(rng):
 
 
 OPEN = (b"radix-tree-keys", b"radix-tree-nodes", b"idle", b"inactive", b"seen-time", b"active-time")
+ONLY_REDIS = (b"idmp-duration", b"idmp-maxsize", b"pids-tracked", b"iids-tracked", b"iids-added", b"iids-duplicates", b"nacked-count")
 
 
 def word_of(reply):
@@ -176,5 +177,20 @@ def timeless(reply):
     return Aggregate(reply.head, items)
 
 
+def as_valkey(reply):
+    """Of XINFO: without the fields that only Redis 8.8 has, which stream_claims.py compares."""
+    if not isinstance(reply, Aggregate):
+        return reply
+    items = [as_valkey(item) for item in reply.items]
+    if not items or word_of(items[0]) not in (b"length", b"name"):
+        return Aggregate(reply.head, items)
+    items = [item for pair in zip(items[::2], items[1::2]) if word_of(pair[0]) not in ONLY_REDIS for item in pair]
+    return Aggregate(b"%%%d\r\n" % (len(items) // 2) if reply.head[:1] == b"%" else b"*%d\r\n" % len(items), items)
+
+
 def canonical(command, reply):
+    return without_times(command, as_valkey(reply) if command[0] == b"XINFO" else reply)
+
+
+def without_times(command, reply):
     return timeless(reply) if command[0] in (b"XINFO", b"XPENDING") and GROWING not in command else reply
