@@ -4,10 +4,12 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/text.h"
+#include "cluster/node/membership.h"
 #include "resp/glob.h"
 
 /* COMMAND: the table describes itself. Clients read it to find the keys among a command's arguments, redis-cli
- * for its hints. What is not in the table (history, tips) is not in the reply; every
+ * for its hints. The replies have no history; every
  * field that is there has Redis's name and shape. */
 
 static void reply_words(struct call *call, const char *const *words, uint64_t count)
@@ -63,18 +65,104 @@ static void reply_flags(struct call *call, const struct command *command)
     reply_words(call, words, count);
 }
 
-static void reply_categories(struct call *call, const struct command *command)
+/* Replies with a set of the words of a text. */
+static void reply_split(struct call *call, const char *text, bool as_status)
 {
+    struct bytes rest = bytes_of_text(text), word;
     uint64_t count = 0;
-    for (const char *at = command->categories; *at != 0; at++)
-        count += *at == '@';
+    while (text_next_word(&rest, " ", &word))
+        count++;
     answer_set(&call->answer, count);
-    for (const char *at = command->categories; (at = strchr(at, '@')) != NULL; at++) {
-        char word[24];
-        int size = snprintf(word, sizeof word, "%.*s", (int)strcspn(at, " "), at);
-        ASSERT((size_t)size < sizeof word);
-        answer_status(&call->answer, word);
+    for (rest = bytes_of_text(text); text_next_word(&rest, " ", &word);) {
+        char status[24];
+        if (as_status) {
+            ASSERT(word.size < sizeof status);
+            snprintf(status, sizeof status, "%.*s", (int)word.size, (const char *)word.at);
+            answer_status(&call->answer, status);
+        } else {
+            answer_bytes(&call->answer, word);
+        }
     }
+}
+
+/* ---- tips ----
+ *
+ * They tell cluster clients which nodes to send a command to, and how to combine the replies. They are Redis' own, but
+ * here one node acts for the whole cluster. So a policy is left out where it would give a wrong result, and the client
+ * then asks any one node. */
+
+enum tips_hold {
+    TIPS_ALWAYS,
+    TIPS_IF_DIVIDED, /* the replies add up only if each node answers for the ranges that it leads */
+    TIPS_IF_ALONE, /* the first node does the work, and the next would fail or count nothing */
+};
+
+#define VARIES "nondeterministic_output"
+#define UNORDERED "nondeterministic_output_order"
+#define POLICY(request, response) "request_policy:" #request " response_policy:" #response
+
+static const struct tips {
+    const char *words;
+    const char *commands;
+    enum tips_hold hold;
+    const char *otherwise; /* the words where they do not hold; NULL: none */
+} all_tips[] = {
+    {VARIES,
+        .commands = "client|info client|list cluster|bumpepoch cluster|getkeysinslot cluster|info "
+                    "cluster|myshardid cluster|nodes cluster|replicas cluster|shards cluster|slaves "
+                    "cluster|slots dump hpttl hrandfield hscan httl lastsave object|encoding "
+                    "object|freq object|idletime object|refcount pttl spop srandmember sscan time "
+                    "ttl xadd xautoclaim xclaim xinfo|consumers xpending xtrim zrandmember zscan"},
+    {UNORDERED,
+        .commands = "command command|docs command|info command|list function|list hgetall hkeys "
+                    "hvals module|list sdiff sinter smembers sunion"},
+    {"request_policy:multi_shard", .commands = "mget"},
+    {POLICY(multi_shard, all_succeeded), .commands = "mset msetex"},
+    {POLICY(multi_shard, agg_sum), .commands = "del exists touch unlink"},
+    {POLICY(all_shards, all_succeeded),
+        .commands = "flushall flushdb function|flush memory|purge ping"},
+    {POLICY(all_shards, all_succeeded), "function|delete function|load function|restore",
+        .hold = TIPS_IF_ALONE},
+    {POLICY(all_shards, agg_sum), "dbsize", .hold = TIPS_IF_DIVIDED},
+    {"request_policy:all_shards " UNORDERED, "keys", TIPS_IF_DIVIDED, UNORDERED},
+    {POLICY(all_shards, one_succeeded), .commands = "function|kill script|kill"},
+    {POLICY(all_shards, agg_logical_and), .commands = "script|exists"},
+    {POLICY(all_shards, agg_min), .commands = "wait waitaof"},
+    {POLICY(all_shards, special) " " VARIES, .commands = "randomkey"},
+    {VARIES " " POLICY(all_shards, special),
+        .commands = "function|stats info memory|doctor memory|malloc-stats memory|stats"},
+    {VARIES " " POLICY(special, special), .commands = "scan"},
+    {POLICY(all_nodes, all_succeeded),
+        .commands = "acl|save acl|setuser client|setinfo client|setname config|resetstat "
+                    "config|rewrite config|set script|flush script|load slowlog|reset"},
+    {POLICY(all_nodes, all_succeeded), "acl|deluser", .hold = TIPS_IF_ALONE},
+    {POLICY(all_nodes, agg_sum), .commands = "latency|reset"},
+    {POLICY(all_nodes, agg_sum) " " VARIES, .commands = "slowlog|len"},
+    {"request_policy:all_nodes " VARIES, .commands = "slowlog|get"},
+    {VARIES " " POLICY(all_nodes, special),
+        .commands = "latency|doctor latency|graph latency|histogram latency|history latency|latest"},
+    {.words = NULL},
+};
+
+static bool tips_hold(struct call *call, enum tips_hold hold)
+{
+    uint32_t mode = call_server(call)->config.redis_cluster;
+    if (hold == TIPS_ALWAYS || mode == REDIS_CLUSTER_NO) return true;
+    if (hold == TIPS_IF_DIVIDED && mode == REDIS_CLUSTER_YES) return true;
+    return node_members(call->node, NULL, 0) <= 1;
+}
+
+static const char *tips_of(struct call *call, const struct command *command)
+{
+    for (const struct tips *tips = all_tips; tips->words != NULL; tips++) {
+        for (const char *at = tips->commands; (at = strstr(at, command->name)) != NULL; at++) {
+            char after = at[command->name_size];
+            if ((at > tips->commands && at[-1] != ' ') || (after != ' ' && after != 0)) continue;
+            if (tips_hold(call, tips->hold)) return tips->words;
+            return tips->otherwise != NULL ? tips->otherwise : "";
+        }
+    }
+    return "";
 }
 
 /* A key specification says what is done with some keys, where the search for them begins, and how it goes on. */
@@ -200,8 +288,8 @@ static void reply_info(struct call *call, const struct command *command)
     answer_integer(&call->answer, command->arity);
     reply_flags(call, command);
     reply_key_range(call, command);
-    reply_categories(call, command);
-    answer_set(&call->answer, 0);
+    reply_split(call, command->categories, true);
+    reply_split(call, tips_of(call, command), false);
     answer_set(&call->answer, count_specs(command));
     for (uint32_t i = 0; i < count_specs(command); i++)
         reply_key_spec(call, command, &command->specs[i]);
