@@ -64,7 +64,7 @@ struct session {
     RING(struct held) held;
     struct tracker *tracker; /* server/redis/tracking.h; NULL: it is not tracked */
     char name[256];
-    char lib_name[32], lib_version[32];
+    char lib_name[128], lib_version[32];
     char address[112], local_address[112]; /* "host:port", or a socket's path and ":0" */
     uint64_t created_ns, last_ns;
     uint64_t asked_ns; /* since when something it has asked for is not answered; 0: nothing */

@@ -122,6 +122,9 @@ def test_client_filters():
         for words in ("ID", "ID x", "ID 0", "NAME w NAME", "NOT-IDLE 1", "NOT- x", "DB 16", "DB nosuch", "FLAGS Q", "MAXAGE 0"):
             check(isinstance(admin.cmd("CLIENT", "LIST", *words.split()), RespError), words)
         eventually(lambda: listed("MAXAGE 1 IDLE 1") == "wl")
+        wrapped = "redis-py(django-redis_v5.4.0;celery_v5.4.0)"
+        admin.must("CLIENT", "SETINFO", "LIB-NAME", wrapped)
+        check(listed("LIB-NAME " + wrapped) == "a", "the name of a library has those of its wrappers")
         check(admin.must("CLIENT", "KILL", "NOT-FLAGS", "P") == 1 and worker.closed_by_server() and listed("") == "al")
 
 
