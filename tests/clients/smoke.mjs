@@ -47,7 +47,7 @@ async function withIoredis(name, Redis) {
   assert.equal(keys.size, 1000);
   await client.select(3);
   assert.equal(await client.dbsize(), 0);
-  assert.match(await client.info("server"), /redis_version:7\.0\.15/);
+  assert.match(await client.info("server"), /redis_version:7\.4\.0/);
   assert.deepEqual(errors, []);
   assert.equal(await client.quit(), "OK");
   console.log(`ok ${name}`);

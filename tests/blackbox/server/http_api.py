@@ -533,7 +533,7 @@ def test_info_has_what_clients_read():
             if ":" in line:
                 name, text = line.split(":", 1)
                 fields[name] = text
-        check(fields["redis_version"] == "7.0.15" and fields["redis_mode"] == "standalone" and fields["loading"] == "0")
+        check(fields["redis_version"] == "7.4.0" and fields["redis_mode"] == "standalone" and fields["loading"] == "0")
         check(fields["role"] == "master" and fields["cluster_enabled"] == "0" and fields["connected_slaves"] == "0")
         check(fields["db0"].startswith("keys=1,expires=0,avg_ttl="), fields.get("db0"))
         check(fields["tcp_port"] == str(node.resp_port) and fields["process_id"] == str(node.pid))
