@@ -36,6 +36,7 @@ struct sentinel_events {
     uint64_t members_ns; /* when the members were last compared with: */
     ARRAY(struct known_member) members;
     uint64_t shared_ns; /* when the names were last sent to the other members */
+    uint32_t reached; /* members, at the last tick */
     struct asked_name {
         char text[NAME_SIZE]; /* empty: the slot is free */
         uint64_t asked_ns;
@@ -87,8 +88,7 @@ static bool keep_name(struct server *server, struct bytes name, bool is_own)
     return is_new;
 }
 
-/* A client may ask one Sentinel and listen at the others. Messages get lost and nodes restart, so all names are
- * repeated from time to time. */
+/* A client may ask one Sentinel and listen at the others. */
 static void share_names(struct server *server)
 {
     struct sentinel_events *events = server->sentinel_events;
@@ -99,7 +99,7 @@ static void share_names(struct server *server)
         if (name->asked_ns == 0) continue;
         codec_put_bytes(&list, bytes_of(name->text, strlen(name->text) + 1));
     }
-    if (list.size == 1 || node_level(server->node) < LEVEL_MASTER) return;
+    if (node_level(server->node) < LEVEL_MASTER) return;
     for (uint16_t number = node_joined(server->node); number > 0; number--) {
         if (number == node_number(server->node) || !node_reaches(server->node, number)) continue;
         node_tell(server->node, number, buffer_view(&list), bytes_of("", 0));
@@ -109,6 +109,19 @@ static void share_names(struct server *server)
 void sentinel_note_name(struct server *server, struct bytes name)
 {
     if (keep_name(server, name, true)) share_names(server);
+}
+
+/* A member that is reached anew may have restarted, and any message may get lost. */
+static void repeat_names(struct server *server)
+{
+    struct sentinel_events *events = server->sentinel_events;
+    uint32_t before = events->reached;
+    events->reached = 0;
+    for (uint16_t number = node_joined(server->node); number > 0; number--)
+        events->reached += node_reaches(server->node, number);
+    if (events->reached > before ||
+        server->now_ns - events->shared_ns >= SHARE_EVERY_MS * MILLISECOND)
+        share_names(server);
 }
 
 static void on_names(struct op_host *host, uint16_t from, struct bytes message)
@@ -239,7 +252,7 @@ void sentinel_tick(struct server *server)
     struct sentinel_events *events = events_of(server);
     struct node_master master = node_master(server->node);
     if (events == NULL) return;
-    if (server->now_ns - events->shared_ns >= SHARE_EVERY_MS * MILLISECOND) share_names(server);
+    if (events->names[0].asked_ns != 0) repeat_names(server);
     if (master.is_pending) return;
     bool compares = !address_is_off(server->config.sentinel_listen) &&
         server->now_ns - events->members_ns >= MEMBERS_EVERY_MS * MILLISECOND;
