@@ -260,16 +260,16 @@ static void draw_trim(const struct draw *draw)
 {
     struct stream_model *model = draw->model;
     uint32_t end, surplus = say_trim(draw, "=", 60, &end);
+    if (below(draw, 2) != 0) {
+        say(draw, "DELREF");
+        for (uint32_t entry = 0, left = surplus; left > 0; left--) {
+            entry = next_alive(model, entry);
+            for (int i = 0; i < GROUPS; i++)
+                model->groups[i].owner[entry] = 0;
+        }
+    }
     drop_first(model, surplus);
     resp_integer(draw->reply, surplus);
-    if (below(draw, 2) == 0) return;
-    say(draw, "DELREF");
-    if (end == 0 && surplus > 0)
-        end = count_after(model, 0) > 0 ? next_alive(model, 0) : UINT32_MAX;
-    for (uint32_t entry = 1; entry < end && entry <= model->added; entry++) {
-        for (int i = 0; i < GROUPS; i++)
-            model->groups[i].owner[entry] = 0;
-    }
 }
 
 static void draw_trim_acknowledged(const struct draw *draw)
