@@ -1,3 +1,6 @@
+#define _GNU_SOURCE
+#include <string.h>
+
 #include "commands/families.h"
 #include "commands/stream.h"
 
@@ -9,6 +12,22 @@ struct report {
     size_t mark; /* where the answer begins */
     uint64_t most; /* of entries, and of pending ones in each list */
 };
+
+/* A stream that uses the features of Redis 8.6 and 8.8 always has their fields. Others have them only where that breaks
+ * no known client: older versions of go-redis refuse unknown fields, and programs count those of FULL. */
+static bool shows_unused(const struct report *report)
+{
+    const struct call *call = report->call;
+    const char *version =
+        call->host->redis_version != NULL ? call->host->redis_version : REDIS_COMPATIBLE_VERSION;
+    return !call->client->refuses_new_fields &&
+        strverscmp(version, call->argc > 3 ? "8.6" : "7.4") >= 0;
+}
+
+static bool shows_released(const struct report *report, uint64_t group)
+{
+    return shows_unused(report) || stream_released_count(report->stream, group) > 0;
+}
 
 static bool open_report(struct call *call, struct report *report_out)
 {
@@ -125,7 +144,7 @@ static void run_consumers(struct call *call)
 
 /* ---- STREAM ---- */
 
-/* Two fields for a consumer. Three for a whole group, whose entries name their consumer. */
+/* Two fields for a consumer. Up to three for a whole group, whose entries name their consumer. */
 static void show_pending(const struct report *report, uint64_t group, uint64_t consumer)
 {
     struct answer *answer = &report->call->answer;
@@ -135,7 +154,7 @@ static void show_pending(const struct report *report, uint64_t group, uint64_t c
     bool any = consumer == STREAM_ANY_CONSUMER;
     uint64_t count = 0;
     show_pending_count(report, "pel-count", group, consumer);
-    if (any) {
+    if (any && shows_released(report, group)) {
         reply_integer_field(
             report->call, "nacked-count", (int64_t)stream_released_count(report->stream, group));
     }
@@ -168,7 +187,7 @@ static void show_whole_consumer(
 
 static void show_whole_group(const struct report *report, const struct stream_group *group)
 {
-    show_name(report, 8, group->name);
+    show_name(report, shows_released(report, group->number) ? 8 : 7, group->name);
     show_progress(report, group);
     show_pending(report, group->number, STREAM_ANY_CONSUMER);
     answer_text(&report->call->answer, "consumers");
@@ -240,9 +259,10 @@ static void run_stream(struct call *call)
     bool full = call->argc > 3;
     if (!open_report(call, &report) || (full && !parse_full(call, &report.most))) return;
     struct stream_dedup dedup = stream_dedup_get(report.stream);
-    answer_map(&call->answer, full ? 15 : 16);
+    bool shows_dedup = dedup.number != 0 || shows_unused(&report);
+    answer_map(&call->answer, (full ? 9u : 10u) + (shows_dedup ? 6u : 0u));
     show_state(&report);
-    show_dedup(&report, &dedup);
+    if (shows_dedup) show_dedup(&report, &dedup);
     if (full) {
         answer_text(&call->answer, "entries");
         reply_entries(call, report.stream, STREAM_ALL, 0, report.most);

@@ -109,6 +109,7 @@ struct op_client {
     bool known; /* it has said who it is; before, it may run few commands */
     bool is_internal; /* it submits the commands of a job that runs here */
     bool is_cli; /* the connection began with the probe of duramen's own commands */
+    bool refuses_new_fields; /* its library fails on fields of XINFO STREAM that it does not know */
     bool is_sentinel; /* it came through the Sentinel port, which has its own channels */
     bool closing; /* nobody waits for answers any more */
     bool blocked; /* from client_block() to client_unblock(): it submits no command */

@@ -375,6 +375,7 @@ static void run_client_setinfo(struct call *call)
     size_t most = (name ? sizeof session->lib_name : sizeof session->lib_version) - 1;
     if (text.size > most) text.size = most; /* for show only: a part of it serves */
     set_text(name ? session->lib_name : session->lib_version, most + 1, text);
+    if (name) call->client->refuses_new_fields = bytes_have_prefix(text, bytes_of_text("go-redis"));
     reply_ok(call);
 }
 

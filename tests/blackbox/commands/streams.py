@@ -217,6 +217,26 @@ def test_on_one_node():
         check_ids_that_are_given_out_again(client)
 
 
+def test_xinfo_has_the_fields_that_version_and_client_allow():
+    def counts(client):
+        full = fields(client.must("XINFO", "STREAM", "s", "FULL"))
+        return len(fields(client.must("XINFO", "STREAM", "s"))), len(full), len(fields(full[b"groups"][0]))
+
+    create = [("XADD", "s", 1, "f", "v"), ("XGROUP", "CREATE", "s", "g", "$")]
+    for version, unused in (("7.2.4", (10, 9, 7)), ("7.4.0", (16, 9, 7)), ("8.8.0", (16, 15, 8))):
+        with Node(args=["--redis-version", version]) as node, node.client() as client:
+            client.must_all(create)
+            same(counts(client), unused)
+            client.must_all([("XCFGSET", "s", "IDMP-MAXSIZE", 2), ("XNACK", "s", "g", "FAIL", "IDS", 1, 1, "FORCE")])
+            same(counts(client), (16, 15, 8))
+    with Cluster(2, ranges=4) as cluster:
+        cluster.client().must_all(create)
+        for client in (node.client() for node in cluster):
+            same(counts(client), (16, 9, 7))
+            client.must("CLIENT", "SETINFO", "LIB-NAME", "go-redis(,go1.22.1)")
+            same(counts(client), (10, 9, 7))
+
+
 @labels("long")
 def test_limits():
     with Node() as node, node.client() as client:

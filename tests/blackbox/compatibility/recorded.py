@@ -27,6 +27,7 @@ from lib import Client, Node, check, labels, main  # noqa: E402
 FOLDER = os.path.join(lib.SOURCE, "tests", "golden", "sequences")
 SEQUENCES = 8
 LETTERS = 2
+AS_RECORDED = ["--redis-version", "8.8.0"]  # the fields of XINFO STREAM FULL depend on it
 
 
 def modules():
@@ -109,19 +110,19 @@ def replay(port, indexes):
 
 @labels("quick")
 def test_the_first_two_on_one_node():
-    with Node(args=["--http", "off"]) as node:
+    with Node(args=["--http", "off", *AS_RECORDED]) as node:
         replay(node.resp_port, range(2))
 
 
 @labels("long")
 def test_the_others_on_one_node():
-    with Node(args=["--http", "off"]) as node:
+    with Node(args=["--http", "off", *AS_RECORDED]) as node:
         replay(node.resp_port, range(2, SEQUENCES))
 
 
 @labels("long")
 def test_all_through_each_of_three_nodes():
-    with Cluster(3, ranges=4, args=KEEP_LEADER) as cluster:
+    with Cluster(3, ranges=4, args=[*KEEP_LEADER, *AS_RECORDED]) as cluster:
         for first, node in enumerate(cluster):
             replay(node.resp_port, range(first, SEQUENCES, len(cluster)))
 
