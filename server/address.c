@@ -181,6 +181,21 @@ int address_check(const char *flag, const char *text, bool *loopback_out, bool *
     return 0;
 }
 
+int address_list_ips(const char *flag, const char *text, char *out, size_t size)
+{
+    struct addrinfo *addresses;
+    int code = resolve(flag, text, &addresses);
+    if (code != 0) return code;
+    snprintf(out, size, " ");
+    for (const struct addrinfo *at = addresses; at != NULL; at = at->ai_next) {
+        char ip[INET6_ADDRSTRLEN];
+        if (getnameinfo(at->ai_addr, at->ai_addrlen, ip, sizeof ip, NULL, 0, NI_NUMERICHOST) == 0)
+            snprintf(out + strlen(out), size - strlen(out), "%s ", ip);
+    }
+    freeaddrinfo(addresses);
+    return 0;
+}
+
 bool address_has_name(const char *text)
 {
     return text[0] != '[' && text[strspn(text, "0123456789.")] != ':';

@@ -24,5 +24,7 @@ int address_check(const char *flag, const char *text, bool *loopback_out, bool *
 int address_refuse_same(const struct server *server);
 /* Returns whether the host is a name, not an IP address. */
 bool address_has_name(const char *text);
+/* Writes the IP addresses of a setting's host, each between spaces, as far as they fit. Returns an exit code. */
+int address_list_ips(const char *flag, const char *text, char *out, size_t size);
 
 #endif

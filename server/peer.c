@@ -155,6 +155,8 @@ int peer_open(struct server *server)
     if (code == 0)
         snprintf(
             server->peer_text, sizeof server->peer_text, "%s", net_nng_address(&server->io.net));
+    if (code == 0)
+        code = address_list_ips("peer", config->peer, server->peer_ips, sizeof server->peer_ips);
     return code;
 }
 

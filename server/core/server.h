@@ -303,6 +303,7 @@ struct server {
     char sentinel_text[80];
     struct sentinel_events *sentinel_events; /* server/redis/sentinel_events.c's */
     char resp_text[80], http_text[80], peer_text[80]; /* "host:port" as served, "off" */
+    char peer_ips[256]; /* of the host in peer_text, each between spaces; empty without a peer port */
     struct http *http; /* server/http/http.c's */
     struct http_stats http_stats;
     struct server_tls *tls; /* server/core/tls.h; NULL: no port has TLS */

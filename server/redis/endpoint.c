@@ -73,7 +73,7 @@ void endpoint_of_self(
 
 bool endpoint_reaches_others(const struct session *session, const struct node_member *self)
 {
-    struct endpoint announced, used, local, peer;
+    struct endpoint announced, used, local;
     if (!endpoint_find(session, endpoint_address(session, self), self->peer, &announced))
         return true;
     endpoint_of_self(session, self, &used);
@@ -81,8 +81,11 @@ bool endpoint_reaches_others(const struct session *session, const struct node_me
     if (loop_is_encrypted(&session->conn.stream) && !is_certified(session, announced.host) &&
         is_certified(session, used.host))
         return false;
-    return !find_local(session, &local) || is_loopback(local.host) ||
-        !endpoint_split(session->server->peer_text, &peer) || strcmp(local.host, peer.host) == 0;
+    const char *peer_ips = session->server->peer_ips;
+    if (!find_local(session, &local) || is_loopback(local.host) || peer_ips[0] == '\0') return true;
+    char word[sizeof local.host + 2];
+    snprintf(word, sizeof word, " %s ", local.host);
+    return strstr(peer_ips, word) != NULL;
 }
 
 bool endpoint_find(
