@@ -29,7 +29,7 @@ ENV DURAMEN_DATA=/var/lib/duramen/data \
     DURAMEN_HTTP=0.0.0.0:7380
 USER 10001:10001
 VOLUME /var/lib/duramen
-EXPOSE 7379 7380 7381
+EXPOSE 7379 7380 7381 26379
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10m \
     CMD ["curl", "-fsS", "--noproxy", "*", "http://127.0.0.1:7380/health/ready"]
 # No init and no shell: as process 1 the node stops cleanly at SIGTERM, and reaps what others leave behind.

@@ -17,6 +17,7 @@ x-node: &node
 x-settings: &settings
   # The same list on every node. A cluster is founded only if all of these have empty data directories.
   DURAMEN_JOIN: n1:7381,n2:7381,n3:7381
+  DURAMEN_SENTINEL_LISTEN: 0.0.0.0:26379
   DURAMEN_CLUSTER_SECRET_FILE: /var/lib/duramen-secrets/secret
   DURAMEN_PASSWORD_FILE: /var/lib/duramen-secrets/password
 

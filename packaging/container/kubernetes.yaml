@@ -43,6 +43,7 @@ spec:
     - {name: resp, port: 7379}
     - {name: http, port: 7380}
     - {name: peer, port: 7381}
+    - {name: sentinel, port: 26379}
 ---
 # For clients: any node that is ready.
 apiVersion: v1
@@ -55,6 +56,7 @@ spec:
   ports:
     - {name: resp, port: 7379}
     - {name: http, port: 7380}
+    - {name: sentinel, port: 26379}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -115,6 +117,7 @@ spec:
               value: duramen-nodes.$(NAMESPACE).svc.cluster.local
             - {name: DURAMEN_LISTEN, value: "0.0.0.0:7379"}
             - {name: DURAMEN_HTTP, value: "0.0.0.0:7380"}
+            - {name: DURAMEN_SENTINEL_LISTEN, value: "0.0.0.0:26379"}
             - {name: DURAMEN_PEER, value: "0.0.0.0:7381"}
             - name: DURAMEN_ADVERTISE_PEER
               value: $(DURAMEN_NAME).$(NODES):7381
@@ -139,6 +142,7 @@ spec:
             - {name: resp, containerPort: 7379}
             - {name: http, containerPort: 7380}
             - {name: peer, containerPort: 7381}
+            - {name: sentinel, containerPort: 26379}
           # These paths need no password. HTTP is served when the node has joined and replayed its WAL.
           startupProbe:
             httpGet: {path: /health/live, port: http, scheme: HTTP}

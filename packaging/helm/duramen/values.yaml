@@ -55,7 +55,7 @@ monitoring:
   labels: {}  # by which your Prometheus selects them
   existingSecret: ""  # with the keys `username` and `password` of a user who has +info; empty: the clients' password
 
-# Further flags of `duramen serve`, as in {replicas: 5, log-format: json}.
+# Further flags of `duramen serve`, as in {replicas: 5, log-format: json}. {sentinel-listen: "off"} closes port 26379.
 settings: {}
 
 # How long an update lets a ready pod catch up before it stops the next one.

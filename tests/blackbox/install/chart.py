@@ -23,7 +23,7 @@ import yaml
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import private  # noqa: E402
 from containers import NAMESPACE, Kubernetes, possible, read  # noqa: E402
-from lib import SOURCE, check, eventually, labels, main, skip, temp_folder  # noqa: E402
+from lib import SOURCE, Client, check, eventually, labels, main, skip, temp_folder  # noqa: E402
 from pki import cert  # noqa: E402
 
 TEST_LABELS = ["long"]
@@ -81,6 +81,18 @@ def test_a_list_in_the_settings_is_joined_with_commas() -> None:
     check(any(each.get("value", "").endswith("-nodes,c,d") for each in node["env"]), node["env"])
 
 
+def test_the_sentinel_port_follows_the_settings() -> None:
+    need("helm")
+    for values, ports in (("replicaCount=1", [26379]), ("settings.sentinel=a", [26379]), ("settings.sentinel-listen=false", []),
+                          ("settings.sentinel-listen=off", []), ("settings.sentinel-listen=0.0.0.0:5000", [5000]),
+                          ("tls.existingSecret=tls,settings.listen=0.0.0.0:26379", [])):
+        objects = render(values)
+        (node,) = (each["spec"]["template"]["spec"]["containers"][0] for each in objects if each["kind"] == "StatefulSet")
+        check([each["value"] for each in node["env"] if "SENTINEL" in each["name"]] == [f"0.0.0.0:{port}" for port in ports], values)
+        for owner in [node] + [each["spec"] for each in objects if each["kind"] == "Service"]:
+            check([each.get("port") or each["containerPort"] for each in owner["ports"] if each["name"] == "sentinel"] == ports, values)
+
+
 def test_a_pod_mounts_the_backup_volume_at_once() -> None:
     """Otherwise the claim stays pending until the CronJob runs, and `helm install --wait` times out."""
     need("helm")
@@ -122,6 +134,16 @@ def test_the_pods_run_with_tls_and_a_continuous_backup() -> None:
         unverified = ssl._create_unverified_context()  # as a kubelet's
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=unverified))
         check(opener.open(f"{probe['scheme']}://{nodes[0].address}:7380{probe['path']}").status == 200)
+
+        for node, name in zip(nodes, names):
+            with Client(26379, host=node.address) as sentinel:
+                verified = ssl.create_default_context(cafile=str(folder / "ca.crt"))
+                sentinel.socket = verified.wrap_socket(sentinel.socket, server_hostname=name)
+                sentinel.must("AUTH", deployment.password)
+                host, port = sentinel.must("SENTINEL", "get-master-addr-by-name", "mymaster")
+                check(host.decode() in names and port == b"7379", host, port)
+                others = {(each[3].decode(), each[5]) for each in sentinel.must("SENTINEL", "SENTINELS", "mymaster")}
+                check(others == {(other, b"26379") for other in names if other != name}, others)
 
         deployment.hosts.set(["duramen"], nodes[0].address)
         backup = deployment.pod("backup", deployment.objects["Deployment", "duramen-backup"]["template"]["spec"]).start()

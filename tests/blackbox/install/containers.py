@@ -96,6 +96,18 @@ class Deployment(contextlib.ExitStack):
             with self.client(node) as client:
                 check(answered(client, "MGET", *KEYS) == [value] * len(KEYS), "all data through every node")
 
+    def master(self, node):
+        """Returns the node that this one's Sentinel port names, after a check of the other Sentinels that it lists."""
+        with Client(26379, host=node.address) as client:
+            check(client.cmd("PING").word == "NOAUTH")
+            client.must("AUTH", self.password)
+            check(b"redis_mode:sentinel" in client.must("INFO"))
+            others = {(each[3].decode(), each[5]) for each in client.must("SENTINEL", "SENTINELS", "mymaster")}
+            check(others == {(other.names[0], b"26379") for other in self.nodes if other is not node}, others)
+            host, port = client.must("SENTINEL", "get-master-addr-by-name", "mymaster")
+        check(port == b"7379" and any(host.decode() == other.names[0] for other in self.nodes), host, port)
+        return next(other for other in self.nodes if host.decode() == other.names[0])
+
     def lose_volume(self, node):
         folder = next(source for source, path, _ in node.mounts if path == self.image.volume)
         for name in os.listdir(folder):
@@ -242,6 +254,7 @@ def first_start(deployment):
         for name in deployment.http_names(node):
             check(get(node.address, "/metrics", name, deployment.password)[0] == 200, "HTTP by the name", name)
         check(get(node.address, "/metrics")[0] == 401 and get(node.address, "/health/live", "other.example")[0] == 421)
+    check(len({deployment.master(node) for node in deployment.nodes}) == 1, "all Sentinels name one master")
     status = deployment.command(deployment.nodes[2], "status", "--wait")
     check(status.code == 0 and status.out.startswith("OK"), status)
 
@@ -251,6 +264,7 @@ def restarts(deployment):
     first, second, _ = nodes = deployment.nodes
     first.stop(signal.SIGKILL)
     deployment.write(second, b"without the first")
+    eventually(lambda: deployment.master(second) is not first, what="the Sentinels name a node that runs")
     first.start()
     deployment.wait_whole()
     for node in reversed(nodes):

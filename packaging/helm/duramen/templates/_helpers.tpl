@@ -34,6 +34,15 @@ app.kubernetes.io/name: {{ include "duramen.name" . }}
 {{ $name }}-nodes{{ if le (len $longest) 79 }}.$(NAMESPACE).svc.{{ .Values.clusterDomain }}{{ end }}
 {{- end -}}
 
+{{/* Empty if the settings close the Sentinel port, or give its number to another port. */}}
+{{- define "duramen.sentinelPort" -}}
+{{- if hasKey .Values.settings "sentinel-listen" -}}
+{{- get .Values.settings "sentinel-listen" | toString | regexFind ":[0-9]+$" | trimPrefix ":" -}}
+{{- else if not (pick .Values.settings "listen" "http" "tls-listen" "tls-http" | toJson | contains ":26379") -}}
+26379
+{{- end -}}
+{{- end -}}
+
 {{/* What the pods of nodes and backups share. */}}
 {{- define "duramen.pod" -}}
 enableServiceLinks: false  # their variables would begin with DURAMEN_, as settings do

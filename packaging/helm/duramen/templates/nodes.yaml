@@ -1,5 +1,6 @@
 {{- $name := include "duramen.name" . }}
 {{- $labels := include "duramen.nodeLabels" . }}
+{{- $sentinel := include "duramen.sentinelPort" . }}
 {{- $tls := .Values.tls.existingSecret }}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty $tls)) }}
 apiVersion: policy/v1
@@ -70,6 +71,9 @@ spec:
               value: {{ include "duramen.domain" . }}
             - {name: DURAMEN_{{ if $tls }}TLS_{{ end }}LISTEN, value: "{{ .Values.listenHost }}:7379"}
             - {name: DURAMEN_{{ if $tls }}TLS_{{ end }}HTTP, value: "{{ .Values.listenHost }}:7380"}
+            {{- with $sentinel }}
+            - {name: DURAMEN_SENTINEL_LISTEN, value: "{{ $.Values.listenHost }}:{{ . }}"}
+            {{- end }}
             - {name: DURAMEN_PEER, value: "{{ .Values.listenHost }}:7381"}
             - name: DURAMEN_ADVERTISE_PEER
               value: $(DURAMEN_NAME).$(NODES):7381
@@ -103,6 +107,9 @@ spec:
             - {name: resp, containerPort: 7379}
             - {name: http, containerPort: 7380}
             - {name: peer, containerPort: 7381}
+            {{- with $sentinel }}
+            - {name: sentinel, containerPort: {{ . }}}
+            {{- end }}
           # These paths need no password. HTTP is served when the node has joined and replayed its WAL.
           startupProbe:
             httpGet: {path: /health/live, port: http, scheme: {{ $scheme }}}

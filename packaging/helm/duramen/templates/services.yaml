@@ -14,6 +14,9 @@ spec:
     - {name: resp, port: 7379}
     - {name: http, port: 7380}
     - {name: peer, port: 7381}
+    {{- with include "duramen.sentinelPort" . }}
+    - {name: sentinel, port: {{ . }}}
+    {{- end }}
 ---
 # For clients: any node that is ready.
 apiVersion: v1
@@ -31,3 +34,6 @@ spec:
   ports:
     - {name: resp, port: 7379}
     - {name: http, port: 7380}
+    {{- with include "duramen.sentinelPort" . }}
+    - {name: sentinel, port: {{ . }}}
+    {{- end }}
