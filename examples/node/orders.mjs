@@ -16,7 +16,7 @@ function fail(message) {
   process.exit(1);
 }
 
-// Every node is a Sentinel that names itself, so the library goes to the next node when its own has died.
+// Every node is also a Sentinel, so the library finds the new master when the old one has died.
 // A node answers within two seconds, if only with an error; one that takes longer hangs.
 const password = process.env.DURAMEN_PASSWORD;
 const sentinels = (process.env.DURAMEN_NODE ?? "127.0.0.1:7379").split(",").map((address) => {

@@ -31,7 +31,7 @@ return receipt
 
 
 def connect() -> redis.Redis:
-    """Every node is a Sentinel that names itself, so the library goes to the next node when its own has died."""
+    """Every node is also a Sentinel, so the library finds the new master when the old one has died."""
     nodes = [address.rpartition(":") for address in os.environ.get("DURAMEN_NODE", "127.0.0.1:7379").split(",")]
     # a node answers within two seconds, if only with an error; one that takes longer hangs
     options = {"password": os.environ.get("DURAMEN_PASSWORD"), "socket_timeout": 3,
