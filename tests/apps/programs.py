@@ -86,7 +86,7 @@ def runnable(names):
 
 def start(path, *arguments, environment=(), **options):
     """A program of the copy, in a group of processes of its own."""
-    environment = dict(os.environ, PYTHONPATH=os.path.join(FOLDER, "lib"), APP_SECONDS=str(SECONDS), **dict(environment))
+    environment = dict(os.environ, PYTHONPATH=os.path.join(FOLDER, "lib"), APP_SECONDS=str(SECONDS)) | dict(environment)
     options.setdefault("stdin", subprocess.DEVNULL)
     return subprocess.Popen([os.path.join(FOLDER, path), *map(str, arguments)], env=environment, start_new_session=True, text=True,
                             errors="replace", **options)

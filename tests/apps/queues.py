@@ -4,8 +4,8 @@ And on a cluster that grows from one node to five and shrinks again, where nothi
 
     [JOBS=100000] [KILL_EVERY=10] tests/apps/queues.py [test_bullmq test_rq test_sidekiq ...]
 
-A producer adds numbered jobs, and workers do one at a time (queues/). All find their nodes by SENTINEL, begin at different
-ones, and are started again if they end, as a service manager would. Each writes what it has done into a journal.
+A producer adds numbered jobs, and workers do one at a time (queues/). All find the master by SENTINEL, ask different
+nodes first, and are started again if they end, as a service manager would. Each writes what it has done into a journal.
 
 A job counts if its producer was told that it was added. BullMQ moves a job to a list of active ones, and may lose none. RQ and
 Sidekiq pop: they may lose one for each worker that was connected to a node when that was killed. A job may be done twice only
