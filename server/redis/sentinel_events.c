@@ -198,6 +198,8 @@ static void send_switch(struct session *session, const struct sentinel_view *vie
     }
     snprintf(text, sizeof text, "%s %s", old_text, new_text);
     send_named(session, "+switch-master", "", text);
+    /* StackExchange.Redis subscribes to this on every node, and then looks for one that answers */
+    client_send_event(&session->client, "__Booksleeve_MasterChanged", "*", false);
     /* node-redis misspells +switch-master, and notices the change by these */
     for (uint32_t i = 0; i < view->count; i++)
         send_member(session, view, &view->members[i], false, "+slave");

@@ -91,6 +91,7 @@ def test_a_dead_master_is_replaced_once_and_for_good() -> None:
         everything = Subscriber(sentinel(cluster[2]), "PSUBSCRIBE", "*")
         application = Subscriber(cluster[2].client(), "PSUBSCRIBE", "*")
         node_redis = Subscriber(cluster[2].client(), "PSUBSCRIBE", "+slave")
+        dotnet = Subscriber(cluster[2].client(), "SUBSCRIBE", "__Booksleeve_MasterChanged")
         began = time.monotonic()
         cluster[0].kill9()
         check({each.next_switch() for each in listeners} == {(ports[0], ports[1])})
@@ -105,6 +106,7 @@ def test_a_dead_master_is_replaced_once_and_for_good() -> None:
         eventually(lambda: heard.extend((channel, words[0]) for channel, words in everything.events()) or ("-sdown", "slave") in heard)
         check({("+sdown", "master"), ("+sdown", "sentinel"), ("+switch-master", SERVICE), ("-sdown", "sentinel")} <= set(heard), heard)
         check([int(words[3]) for _, words in node_redis.events()] == [ports[0], ports[2]], "the replicas follow the switch")
+        check(dotnet.client.read()[2] == b"*")
         check(list(application.events()) == [], "with a Sentinel port, the patterns of applications match no event")
 
         cluster[2].kill9()
