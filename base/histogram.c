@@ -24,13 +24,13 @@ void histogram_reset(struct histogram *histogram)
     memset(histogram, 0, sizeof *histogram);
 }
 
-void histogram_record(struct histogram *histogram, uint64_t value)
+void histogram_record_times(struct histogram *histogram, uint64_t value, uint64_t times)
 {
     if (histogram->count == 0 || value < histogram->min) histogram->min = value;
     if (value > histogram->max) histogram->max = value;
-    histogram->count++;
-    histogram->sum += value;
-    histogram->slots[slot_of(value)]++;
+    histogram->count += times;
+    histogram->sum += value * times;
+    histogram->slots[slot_of(value)] += times;
 }
 
 void histogram_merge(struct histogram *into, const struct histogram *from)

@@ -20,8 +20,12 @@ struct histogram {
 
 /* Empties it. Zeroed memory is an empty histogram, too. */
 void histogram_reset(struct histogram *histogram);
-/* Counts one value. */
-void histogram_record(struct histogram *histogram, uint64_t value);
+/* Counts a value so many times, at least once. */
+void histogram_record_times(struct histogram *histogram, uint64_t value, uint64_t times);
+static inline void histogram_record(struct histogram *histogram, uint64_t value)
+{
+    histogram_record_times(histogram, value, 1);
+}
 /* Adds every count of `from`. */
 void histogram_merge(struct histogram *into, const struct histogram *from);
 /* The value at or below which `quantile` (0..1) of all counts lie; 0 if empty. */

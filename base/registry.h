@@ -206,13 +206,15 @@ enum { REGISTRY_TELL_WORDS(REGISTRY_ONE, REGISTRY_BLOCK) };
     ONE(FORWARD_LOG, 28) /* committed entries, for a continuous backup */ \
     ONE(FORWARD_EXEC_ALL, 29) /* FORWARD_EXEC with a FLUSHALL, which an older leader must refuse as a whole */ \
     ONE(FORWARD_WRITTEN, 30) /* searches the WAL for a write of a watched key */ \
-    ONE(FORWARD_RECLAIM, 31) /* takes the ids of empty databases back */
+    ONE(FORWARD_RECLAIM, 31) /* takes the ids of empty databases back */ \
+    ONE(FORWARD_STATS, 32) /* envelope: u32 slow log threshold in us, then another body; exec/call/stats.h */
 
-enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_RECLAIM };
+enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_STATS };
 
 /* Notes for the client's node precede the RESP reply to a forwarded command, in this order. */
 #define REGISTRY_REPLY_NOTES(ONE) \
     ONE(NOTE_MOVED, '`') /* with a u32 layout clock, in the place of any reply: NODE_MOVED */ \
+    ONE(NOTE_TIME, '<') /* with u64 ns, alone before the reply to a FORWARD_PART */ \
     ONE(NOTE_SCRIPT_ERROR, '?') /* answer.script_error */ \
     ONE(NOTE_READ_NOTHING, '&') /* a tracked client's script has read no key */ \
     ONE(NOTE_DERIVED, '^') /* followed by a text: further keys that the command has read */ \

@@ -45,6 +45,7 @@ enum {
     /* multi-entry transactions, paged strings, long elements, large RPCs, keepalives */
     LEVEL_LARGE = 7,
     LEVEL_OFFERS = 8, /* large requests and replies wait until the receiver has memory */
+    LEVEL_ONE_REDIS = 8, /* statistics go to the client's node; WAIT; shared settings */
     LEVEL_RECLAIM = 8, /* empty databases give up their ids */
     LEVEL_FEED_VALUES = 8, /* the log has copies of the paged strings that changefeeds watch */
     LEVEL_MASTER = 8, /* all Sentinels name one master */

@@ -20,13 +20,15 @@
  *            u32 lower half of the sender's term, if it vouches for the leader |
  *            with REQUEST_RECEIPT: u32 the sender's start, u16 number of the receipt, u16 attempt |
  *            with REQUEST_LAYOUTS: u32 layout clock by which the range was chosen, u32 0 | body
- *   REPLY    u64 id | u16 how | u16 enum limit | u16 leader, if known | u16 attempt | reply
+ *   REPLY    u64 id | u16 how | u16 enum limit | u16 leader, if known | u16 attempt | reply |
+ *            with REPLY_HAS_STATS in the limit: statistics | u32 their size
  */
 
 enum {
     HEAD = REQUEST_HEAD,
     RECEIPT_HEAD = HEAD + 8,
     LAYOUTS_SIZE = 8,
+    REPLY_HAS_STATS = 0x8000,
     MOVED_SIZE = 5, /* of the reply NOTE_MOVED */
     PASSED_MS = 200,
     OVER_AGAIN_MS = 500, /* a request that is over, and has not been answered, is sent again */
@@ -223,6 +225,7 @@ enum err node_request_adopt(
     request->has_stayed = request->rests = request->over = false;
     request->is_offered = request->has_reply_memory = false;
     request->limit = LIMIT_NONE;
+    request->stats = bytes_of(NULL, 0);
     request->reply_entry = (struct pool_entry){0};
     request->in_sending = (struct list_link){0};
     request->reply_size = 0;
@@ -312,6 +315,16 @@ static void settle(
     request->sent_to = 0;
 }
 
+/* Moves the statistics from the end of a final reply to the request, and returns the rest. */
+static struct bytes take_stats(struct node_request *request, struct bytes reply)
+{
+    if (reply.size < sizeof(uint32_t)) return reply;
+    size_t end = reply.size - sizeof(uint32_t), size = load_u32(reply.at + end);
+    if (size > end) return reply;
+    request->stats = bytes_of(reply.at + end - size, size);
+    return bytes_of(reply.at, end - size);
+}
+
 void request_lose(struct node *node, struct node_request *request)
 {
     settle(node, request, REPLY_UNKNOWN, bytes_of(NULL, 0));
@@ -381,6 +394,7 @@ void item_tell(
         if (request == NULL || request->state != REQUEST_HERE || request->attempt != item->attempt)
             return;
         request->has_reply_memory = true; /* the evaluation has seen to that */
+        if (how == REPLY_DONE && item->has_stats) reply = take_stats(request, reply);
         settle(node, request, how, reply);
         return;
     }
@@ -389,7 +403,8 @@ void item_tell(
     store_u32(head + HEAD, (uint32_t)(how == REPLY_OFFER ? item->transfer.size : item->transfer.offset));
     store_u32(head + HEAD + 4, item->reply_number);
     store_u16(head + 8, how);
-    if ((item->flags & REQUEST_OFFERS) != 0) store_u16(head + 10, item->limit);
+    uint16_t limit = (item->flags & REQUEST_OFFERS) != 0 ? (uint16_t)item->limit : 0;
+    store_u16(head + 10, limit | (item->has_stats ? REPLY_HAS_STATS : 0));
     store_u16(head + 12, node_range_leader(node, item->range));
     store_u16(head + 14, item->attempt);
     wire_send_pieces(&node->host, item->origin, NET_DATA, WIRE_REPLY, item->range,
@@ -755,7 +770,7 @@ bool requests_on_message(struct node *node, uint16_t from, const struct message 
         (void)take_item(node, item);
         return true;
     }
-    uint16_t how = load_u16(at + 8), limit = load_u16(at + 10);
+    uint16_t how = load_u16(at + 8), limit = load_u16(at + 10) % REPLY_HAS_STATS;
     struct node_request *request = request_find(node, id);
     bool is_late = request == NULL || request->state != REQUEST_SENT || request->sent_to != from ||
         request->attempt != load_u16(at + 14);
@@ -779,6 +794,7 @@ bool requests_on_message(struct node *node, uint16_t from, const struct message 
         request->reply = (struct buffer){0};
         body = buffer_view(&pieces);
     }
+    if (how == REPLY_DONE && load_u16(at + 10) >= REPLY_HAS_STATS) body = take_stats(request, body);
     settle(node, request, (enum reply_how)how, body);
     if (pieces.at != NULL) buffer_deinit(&pieces);
     return true;

@@ -57,6 +57,7 @@ struct node_execution {
     bool stays; /* set by the node: node_stay() was called */
     struct stay *stay; /* set by the node; not NULL: the RPC is in its key queues already */
     struct buffer *reply; /* the evaluation writes its reply here */
+    struct buffer stats; /* and here node_request.stats, which are not deduplicated */
     ticket_t ticket; /* set by the evaluation: what the reply waits for */
     /* May be set by an evaluation that cannot reply yet: it is repeated after node_wake() of this value, or when the
      * RPC is `late`. */
@@ -115,6 +116,7 @@ struct node_request {
     bool is_for_client;
     bool has_reply_memory; /* during done(): the pool has granted memory for the reply */
     enum limit limit; /* during done(): the reply has a refusal that this setting lifts */
+    struct bytes stats; /* during done(): node_execution.stats */
     /* private to the node */
     bool is_offered; /* the leader lacks some of the body */
     struct node_transfer transfer; /* of the body */

@@ -68,6 +68,18 @@ static bool execute_once(
     return done;
 }
 
+/* Returns false if there are no statistics, or no room for them. */
+static bool append_stats(const struct node *node, struct buffer *reply, const struct buffer *stats)
+{
+    size_t size = stats->size + sizeof(uint32_t);
+    if (stats->size == 0 || stats->failed || reply->failed ||
+        reply->size + size > node_request_max(node) || buffer_reserve(reply, size) == NULL)
+        return false;
+    codec_put_bytes(reply, buffer_view(stats));
+    codec_put_u32(reply, (uint32_t)stats->size);
+    return true;
+}
+
 enum evaluation item_evaluate(struct node *node, struct execution_item *item, uint64_t *awaits_out)
 {
     *awaits_out = 0;
@@ -110,6 +122,9 @@ enum evaluation item_evaluate(struct node *node, struct execution_item *item, ui
                                           : execute(node, item, &execution);
     node->requests.evaluating = NULL;
     if (done) item->ticket = execution.ticket;
+    item->has_stats =
+        done && !execution.stays && append_stats(node, &item->reply, &execution.stats);
+    buffer_deinit(&execution.stats);
     if (!done && (!execution.late || execution.awaits == NODE_AWAITS_BUILD))
         *awaits_out = execution.awaits;
     ASSERT_IF(execution.stays, done);

@@ -63,6 +63,7 @@ struct execution_item {
     uint32_t vouched; /* the origin's Raft term, which confirms this leader for a read; 0: none */
     struct node_receipt receipt;
     uint16_t attempt;
+    bool has_stats; /* behind the reply */
     bool forgotten; /* the reply is REPLY_FORGOTTEN */
     uint64_t deadline_ns;
     uint64_t extended_ns; /* added to the deadline while it waited for space or for the disk */

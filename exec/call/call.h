@@ -54,6 +54,7 @@ struct call {
     bool in_series; /* the next command will find its collection open: exec/dispatch/series.h */
     bool replays; /* a migration replays a write of the Redis that the bucket is locked for */
     bool overtaken; /* later commands of the client may have run first: FORWARD_OVERTAKEN */
+    bool is_part; /* FORWARD_PART */
     bool scatters; /* COMMAND_KEYSPACE: not all keys are here, so the ranges must be queried */
     bool read_pending; /* a pending record may have been read, so the reply waits for its ticket */
     bool abort; /* the transaction must be aborted for lack of space; the error reply is written */

@@ -12,6 +12,8 @@ struct client_epoch; /* modules/directory/own.c */
 struct mode_leases; /* exec/call/mode.h */
 struct op_host;
 struct op_client;
+struct stats_recorder; /* exec/call/stats.h */
+struct uncounted_command; /* exec/call/stats.c */
 struct user; /* modules/acl/users.h */
 
 /* A command queued after MULTI: one allocation, arguments behind it. */
@@ -148,6 +150,8 @@ struct op_client {
     uint64_t
         author; /* what it writes is signed with this, to be known again among changes; 0: not */
     struct buffer *derived; /* call_note_derived()'s, while a command with an `author` runs */
+    struct stats_recorder *recorder; /* of a stand-in, if its own node counts its commands */
+    struct uncounted_command *uncounted; /* stats_begin(); NULL: none */
     uint64_t ran_ns; /* spent in its commands since it was last given the loop */
     const struct command *last_command; /* NULL: none yet */
     struct list waiters; /* what it waits for: exec/call/waiter.h */

@@ -16,6 +16,7 @@ struct call;
 struct module; /* exec/call/module.h */
 struct plan; /* exec/call/plan.h */
 struct refusal; /* modules/acl/rights.h */
+struct stats_sink; /* exec/call/stats.h */
 
 /* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
 #define REDIS_COMPATIBLE_VERSION "7.4.0"
@@ -68,6 +69,7 @@ struct op_host {
     uint64_t reply_limit; /* with a pool: what answer_max() is at most */
     /* A client has been refused at a limit. May be NULL. */
     void (*limited)(void *ctx, enum limit limit);
+    const struct stats_sink *stats; /* NULL: leaders count the commands that this node forwards */
     /* The three are for statistics; an answer begins at `before`. A command has run: */
     void (*ran)(void *ctx, const struct call *call, size_t before, uint64_t spent_ns);
     /* The answer is an error that no command gave; `command` (NULL: unknown, or it has run) was not run. */

@@ -140,6 +140,13 @@ static void send_denials(struct call *call, size_t before, bool answered)
     buffer_deinit(denials);
 }
 
+static void put_time_note(struct call *call, size_t before, uint64_t spent_ns)
+{
+    uint8_t note[1 + sizeof spent_ns] = {NOTE_TIME};
+    store_u64(note + 1, spent_ns);
+    put_note(call, before, bytes_of(note, sizeof note));
+}
+
 struct bytes client_unwrap(struct op_client *client, struct bytes written)
 {
     struct codec_reader reader = {.rest = written};
@@ -246,6 +253,7 @@ void call_run(struct call *call)
     if (host->denials.size > 0 && host->depth == 0) send_denials(call, before, answered);
     if (signs && host->depth == 0) tell_reads(call, before, answered);
     if (call->answer.script_error && answered && host->depth == 0) tell_script_error(call, before);
+    if (call->is_part && answered) put_time_note(call, before, spent_ns);
 }
 
 void call_run_limited(struct call *call)

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/module.h"
+#include "exec/call/stats.h"
 
 void waiter_add(struct waiter *waiter, const struct waiter_kind *kind, struct op_host *host,
     struct op_client *client)
@@ -186,6 +187,7 @@ void waiter_abort(struct waiter *waiter, const struct answer_failure *failure)
 void client_relay(struct op_client *client, size_t before)
 {
     client_report_limit(client);
+    if (client->uncounted != NULL) stats_end(client, before);
     client->host->relayed(client->host->ctx, client, client->out, before);
     client->door->answered(client, before, 0);
 }

@@ -4,6 +4,7 @@
 #include "cluster/node/keepalive.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/hooks.h"
+#include "exec/call/stats.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/forward.h"
 
@@ -22,7 +23,7 @@ enum { KEY_BYTES = 200 }; /* that a key's place and queue take at the leader */
 struct block {
     struct waiter waiter;
     struct rpc rpc;
-    size_t envelope_size; /* of what exec_hooks.put_user() has written in front of the request */
+    size_t envelope_size; /* of the FORWARD_STATS and FORWARD_AS_USER in front of the request */
     uint64_t began_ns;
     uint32_t argc;
     bool waits; /* it has stayed, and was not ended */
@@ -248,7 +249,7 @@ static void on_done(void *ctx, struct rpc_reply *result)
         answer_error(&answer, failure->error, "%s", failure->text);
     }
     if (!nothing && !request->read_only) op_client_writes(client);
-    if (nothing || outcome != NODE_REPLIED || request->sent_to != 0) {
+    if (nothing || outcome != NODE_REPLIED || request->sent_to != 0 || request->stats.size > 0) {
         waiter_finish(&block->waiter);
         return;
     }
@@ -271,6 +272,7 @@ static enum err send(const struct call *call, struct block *block)
         pins = buffer_view(&call->wait->pins);
         range = node_range_of(call->node, call->bucket, call->argv[call->wait->terms.first]);
     }
+    stats_ask(&body, call->host);
     if (command_needs_user(call->command)) exec_hooks.put_user(&body, call->client);
     block->envelope_size = body.size;
     put_body(&body, &head, call->argc, call->argv, pins);

@@ -45,7 +45,7 @@ struct block_head {
 };
 struct block_head block_get_head(struct codec_reader *reader);
 /* Parks the RPC of a command that has called call_wait(), or replies with an error. The requester gets the body to send
- * from now on, which begins with the same `envelope`: the FORWARD_AS_USER, or nothing. */
+ * from now on, which begins with the same `envelope`: FORWARD_STATS, FORWARD_AS_USER, both or nothing. */
 void block_stay(struct op_host *host, struct node_execution *execution, struct bytes envelope,
     struct block_head head, uint32_t argc, const struct call_wait *wait);
 

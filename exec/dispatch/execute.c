@@ -11,6 +11,7 @@
 #include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "exec/call/module.h"
+#include "exec/call/stats.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
@@ -29,7 +30,7 @@ struct context {
     struct op_host *host;
     struct node_execution *execution;
     struct codec_reader reader;
-    struct bytes envelope; /* the FORWARD_AS_USER that the body begins with, if any */
+    struct bytes envelope; /* the FORWARD_STATS and FORWARD_AS_USER that the body begins with */
     struct op_client client; /* the stand-in */
     struct origin origin;
     struct forward_arguments arguments; /* of the command at hand */
@@ -57,7 +58,8 @@ static struct call call_of(struct context *context, uint16_t bucket)
     call.execution = context->execution;
     context->client.direct |= (bucket & FORWARD_DIRECT) != 0;
     call.overtaken = (bucket & FORWARD_OVERTAKEN) != 0;
-    call.bucket = bucket % FORWARD_DIRECT;
+    call.is_part = (bucket & FORWARD_PART) != 0;
+    call.bucket = bucket % FORWARD_PART;
     call.range = context->execution->range;
     call.wait = context->wait;
     call.view = context->wait != NULL ? NODE_PENDING : NODE_COMMITTED;
@@ -366,6 +368,7 @@ static enum batched run_batched(struct context *context, struct batch *batch, bo
     uint16_t bucket = codec_get_u16(&context->reader);
     if (!forward_get_arguments(&context->reader, &context->arguments)) return BATCHED_LEFT;
     size_t before = buffer_view(reply).size, frame = forward_begin_frame(reply);
+    struct stats_mark mark = recorder_mark(context->client.recorder);
     struct call call = call_of(context, bucket);
     call.view = batch->view;
     call.in_exec = true;
@@ -391,6 +394,7 @@ static enum batched run_batched(struct context *context, struct batch *batch, bo
     }
     context->client.limit = LIMIT_NONE;
     reply->size = reply->head + before;
+    recorder_rollback(context->client.recorder, mark);
     bool has_only_read = call.retry == RETRY_DISK &&
         node_txn_effects(call.node) == call.effects_before &&
         call.host->outbox.size == call.outbox_before && call.host->quotas == NULL;
@@ -424,6 +428,7 @@ static void write_batch(struct context *context, struct batch *batch)
     const struct codec_reader start = context->reader;
     const size_t reply_size = buffer_view(execution->reply).size;
     const uint64_t ran_ns = context->client.ran_ns;
+    const struct stats_mark mark = recorder_mark(context->client.recorder);
     ASSERT(batch->view == NODE_PENDING);
     while (batch->answered < batch->count) {
         enum batched last;
@@ -439,6 +444,7 @@ static void write_batch(struct context *context, struct batch *batch)
             return;
         }
         node_txn_abort(node);
+        recorder_rollback(context->client.recorder, mark);
         batch->count = answered;
         if (context->reader.failed) return;
         context->reader = start;
@@ -472,7 +478,7 @@ static uint64_t prefetch_batch(struct context *context, uint32_t count)
     struct leaf_batch leaves;
     leaves.count = 0;
     for (uint32_t i = 0; i < count && i < most; i++) {
-        uint16_t bucket = codec_get_u16(&reader) % FORWARD_DIRECT;
+        uint16_t bucket = codec_get_u16(&reader) % FORWARD_PART;
         if (!forward_get_arguments(&reader, arguments)) break;
         op_prefetch_add(context->host, &leaves, bucket, arguments->argc, arguments->argv);
     }
@@ -567,6 +573,10 @@ static bool refuse_request(
     enum { USER_TEXTS = 3 };
     struct codec_reader reader = {.rest = body};
     enum forward_kind kind = forward_get_head(&reader);
+    if (kind == FORWARD_STATS) {
+        (void)codec_get_u32(&reader);
+        kind = forward_get_head(&reader);
+    }
     if (kind == FORWARD_AS_USER) {
         for (int i = 0; i < USER_TEXTS; i++)
             (void)codec_get_text(&reader);
@@ -616,6 +626,25 @@ static bool note_wait(struct context *context)
             execution->body, execution->reply, ANSWER_AGAIN, write_wait_text(client->write_wait));
 }
 
+/* Returns the kind that follows. */
+static enum forward_kind end_envelope(struct context *context)
+{
+    struct bytes body = context->execution->body;
+    context->envelope = bytes_of(body.at, body.size - context->reader.rest.size);
+    return forward_get_head(&context->reader);
+}
+
+static bool execute_recorded(struct context *context, enum forward_kind kind)
+{
+    struct stats_recorder *recorder = context->client.recorder;
+    bool is_timed = kind != FORWARD_COMMAND && kind != FORWARD_BATCH && kind != FORWARD_WAIT;
+    uint64_t start_ns = is_timed ? op_clock_ns(context->host) : 0;
+    bool done = execute_kind(context, kind);
+    if (is_timed) recorder_add_time(recorder, op_clock_ns(context->host) - start_ns);
+    recorder_end(recorder, done);
+    return done;
+}
+
 bool op_execute(struct op_host *host, struct node_execution *execution)
 {
     struct context context = {.host = host,
@@ -629,18 +658,23 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
     execution->ticket = 0;
     enum forward_kind kind = forward_get_head(&context.reader);
     char address[CLIENT_PLACE_MAX];
+    struct stats_recorder recorder;
+    if (kind == FORWARD_STATS) {
+        recorder_begin(&recorder, host, &context.reader, &execution->stats);
+        context.client.recorder = &recorder;
+        context.client.reruns.counted = 0; /* the records of earlier runs were dropped */
+        kind = end_envelope(&context);
+    }
     if (kind == FORWARD_AS_USER) {
         enum err err = exec_hooks.get_user(&context.reader, &context.client, address);
         if (err != OK) return err != ERR_NOMEM && execution_malformed(execution);
-        context.envelope =
-            bytes_of(execution->body.at, execution->body.size - context.reader.rest.size);
-        kind = forward_get_head(&context.reader);
+        kind = end_envelope(&context);
     }
     if (kind == FORWARD_SIGNED) {
         context.client.author = codec_get_u64(&context.reader);
         kind = forward_get_head(&context.reader);
     }
-    bool done = execute_kind(&context, kind);
+    bool done = (context.client.recorder != NULL ? execute_recorded : execute_kind)(&context, kind);
     if (!done) done = note_wait(&context);
     if (context.client.limit != LIMIT_NONE) execution->limit = context.client.limit;
     context.client.limit = execution->limit;

@@ -5,6 +5,7 @@
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/slices.h"
+#include "exec/call/stats.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/transaction.h"
 #include "exec/dispatch/watch_renewal.h"
@@ -398,7 +399,7 @@ static void answer_here(struct call *call, enum answer_error error, const char *
     } else {
         answer_error(&call->answer, error, "%s", text);
     }
-    call->client->door->answered(call->client, before, 0);
+    client_relay(call->client, before);
 }
 
 /* It matters where it runs whose the command is, or one of the transaction that it runs. */
@@ -425,6 +426,7 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
     forwarded->epoch = call->epoch;
     forwarded->lease_hash = call->lease_hash;
     forwarded->generation = node_bucket_generation(call->node);
+    stats_ask(&forwarded->body, call->host);
     if (needs_user(call)) exec_hooks.put_user(&forwarded->body, call->client);
     forward_put_signed(&forwarded->body, call->client->author, kind);
     forwarded->kind_at = forwarded->body.size - 1;
@@ -539,8 +541,10 @@ static void forward_exec(struct call *call)
 void forward_start(struct call *call, uint16_t home)
 {
     if (command_has(call->command, COMMAND_EXEC)) {
+        stats_begin(call);
         forward_exec(call);
     } else if (command_is_watch(call->command)) {
+        stats_begin(call);
         forward_watch(call);
     } else {
         forward_command(call, home);

@@ -23,7 +23,8 @@ void forward_end_frame(struct buffer *reply, size_t frame);
 static inline uint16_t forward_flags(const struct call *call)
 {
     bool is_direct = call->client->direct && node_level(call->node) >= LEVEL_REGROUP;
-    return (is_direct ? FORWARD_DIRECT : 0) | (call->overtaken ? FORWARD_OVERTAKEN : 0);
+    return (is_direct ? FORWARD_DIRECT : 0) | (call->overtaken ? FORWARD_OVERTAKEN : 0) |
+        (call->is_part ? FORWARD_PART : 0);
 }
 
 /* Gives an answer as another node has written it, or an error if it cannot be one. */

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "exec/call/stats.h"
 #include "exec/wire/wire.h"
 #include "resp/reply.h"
 
@@ -24,6 +25,7 @@ struct gather {
     uint32_t first, step; /* of the keys among the arguments */
     uint32_t key_count, part_count;
     struct gather_part *parts; /* behind the keys, in the same allocation */
+    struct bytes arguments; /* for the slow log; behind the parts */
     struct gather_key keys[];
 };
 
@@ -59,8 +61,12 @@ struct gather *gather_new(const struct call *call)
     bool has_keys = command_keys(call->command, call->argc, call->argv, &keys);
     ASSERT(has_keys && keys.count == keys.runs[0].count);
     uint32_t count = keys.count;
-    struct gather *gather =
-        calloc(1, sizeof *gather + count * sizeof *gather->keys + ranges * sizeof *gather->parts);
+    uint8_t room[STATS_ARGUMENTS_BYTES];
+    struct buffer arguments = buffer_fixed(room, sizeof room);
+    stats_put_arguments(&arguments, call->argc, call->argv);
+    struct gather *gather = calloc(1,
+        sizeof *gather + count * sizeof *gather->keys + ranges * sizeof *gather->parts +
+            arguments.size);
     uint16_t *part_of = gather == NULL ? NULL : malloc(ranges * sizeof *part_of);
     if (part_of == NULL) {
         free(gather);
@@ -72,6 +78,8 @@ struct gather *gather_new(const struct call *call)
     gather->step = keys.runs[0].step;
     gather->key_count = count;
     gather->parts = (struct gather_part *)(void *)(gather->keys + count);
+    gather->arguments =
+        bytes_of(memcpy(gather->parts + ranges, room, arguments.size), arguments.size);
     sort_keys(gather, call, part_of);
     ASSERT(gather->part_count > 1);
     free(part_of);
@@ -194,7 +202,7 @@ static bool answer_failure(
     return true;
 }
 
-void gather_answer(const struct gather *gather, struct bytes *answers, struct call *call)
+static void join_answers(const struct gather *gather, struct bytes *answers, struct call *call)
 {
     if (answer_failure(gather, answers, call)) return;
     struct answer_piece piece = {0};
@@ -206,4 +214,20 @@ void gather_answer(const struct gather *gather, struct bytes *answers, struct ca
     bool writes = command_has(gather->command, COMMAND_WRITE);
     answer_error(&call->answer, writes ? ANSWER_UNKNOWN : ANSWER_WRONG,
         "the node that leads one of the keys gave no answer that can be understood");
+}
+
+void gather_answer(const struct gather *gather, struct bytes *answers, struct call *call)
+{
+    size_t before = answer_size(&call->answer);
+    uint64_t ns = 0;
+    bool has_run = false;
+    for (uint32_t i = 0; i < gather->part_count; i++) {
+        struct codec_reader reader = {.rest = answers[i]};
+        if (codec_get_u8(&reader) != NOTE_TIME) continue;
+        ns += codec_get_u64(&reader);
+        answers[i] = reader.rest;
+        has_run = true;
+    }
+    join_answers(gather, answers, call);
+    if (has_run) stats_count(call->client, gather->command, gather->arguments, ns, before);
 }

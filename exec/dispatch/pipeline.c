@@ -8,6 +8,7 @@
 #include "base/ring.h"
 #include "exec/call/crossings.h"
 #include "exec/call/hooks.h"
+#include "exec/call/stats.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/forward.h"
 #include "exec/dispatch/gather.h"
@@ -31,7 +32,7 @@ enum {
     PIECES_MAX = 1024,
     BATCH_MAX = 256 << 10, /* bytes of arguments */
     REPLIES_MAX = 256 << 10,
-    HEAD_MAX = 12, /* of a request, before its commands */
+    HEAD_MAX = 32, /* of a request, before its commands */
     ITEMS_KEPT = 4 << 10, /* of each lane */
     SCRIPTS_KNOWN = 16,
 };
@@ -198,8 +199,9 @@ static bool add_piece(
     return !lane->items.failed;
 }
 
-static bool add_parts(struct pipeline *pipeline, const struct call *call)
+static bool add_parts(struct pipeline *pipeline, struct call *call)
 {
+    call->is_part = stats_are_sent(call->host);
     struct gather *gather = gather_new(call);
     if (gather == NULL) return false;
     if (command_has(call->command, COMMAND_WRITE))
@@ -634,7 +636,8 @@ static bool add_again(struct pipeline *pipeline, struct piece *old, bool is_part
     const struct command *command = command_resolve(arguments.argc, arguments.argv, NULL);
     struct call call =
         client_call(pipeline->waiter.client, command, arguments.argc, arguments.argv);
-    call.bucket = bucket % FORWARD_DIRECT;
+    call.bucket = bucket % FORWARD_PART;
+    call.is_part = (bucket & FORWARD_PART) != 0;
     bool was_spread = node_bucket_range(call.node, call.bucket) == 0 &&
         pipeline->layouts < node_bucket_switched(call.node, call.bucket);
     call.overtaken = (bucket & FORWARD_OVERTAKEN) != 0 || was_spread;
@@ -739,8 +742,9 @@ static void write_request(
     bool pending = client->awaits_own && node_serves(client->host->node, lane->range);
     if (is_next && lane->sent == 1) lane->alone = true;
     lane->batch = !lane->alone || (pending && !*writes_out);
-    if (lane->needs_user) exec_hooks.put_user(body, client);
     (void)buffer_reserve(body, HEAD_MAX + bytes);
+    stats_ask(body, client->host);
+    if (lane->needs_user) exec_hooks.put_user(body, client);
     forward_put_signed(body, client->author, lane->batch ? FORWARD_BATCH : FORWARD_COMMAND);
     codec_put_u8(body, (uint8_t)client->dialect);
     if (lane->batch) {

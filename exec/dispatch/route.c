@@ -1,9 +1,12 @@
+#include <stdlib.h>
+
 #include "base/check.h"
 #include "cluster/node/keepalive.h"
 #include "cluster/node/prefetch.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/busy.h"
 #include "exec/call/hooks.h"
+#include "exec/call/stats.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
@@ -123,11 +126,9 @@ static void scatter(struct call *call)
     ASSERT(!client->multi.is_open && !client->in_flight);
     size_t before = answer_size(&call->answer);
     call->scatters = true;
+    stats_begin(call);
     call->command->run(call);
-    if (client->blocked) return;
-    if (call->answer.error != ANSWER_SOUND)
-        call->host->refused(call->host->ctx, client, NULL, call->answer.out, before);
-    client->door->answered(client, before, 0);
+    if (!client->blocked) client_relay(client, before);
 }
 
 static void coordinate(struct call *call)
@@ -165,7 +166,11 @@ static inline __attribute__((always_inline)) bool carry_out(struct call *call, s
         coordinate(call);
         return true;
     case PLAN_DELEGATE:
-        if (!plan.start(call)) refused(call, before);
+        if (!plan.start(call)) {
+            refused(call, before);
+        } else if (call->client->blocked) {
+            stats_begin(call);
+        }
         return true;
     case PLAN_REFUSE:
         refuse(call, plan);
@@ -376,5 +381,7 @@ void op_client_close(struct op_client *client)
     if (client->leases != NULL) client->leases->close_client(client);
     if (client->user != NULL) exec_hooks.release_user(client->user);
     client->user = NULL;
+    free(client->uncounted);
+    client->uncounted = NULL;
     ASSERT(op_client_bytes(client) == 0);
 }

@@ -1,6 +1,7 @@
 #include "exec/dispatch/scatter.h"
 
 #include "base/check.h"
+#include "exec/call/stats.h"
 
 static void on_reply(void *ctx, struct rpc_reply *reply);
 
@@ -23,6 +24,7 @@ static enum err ask(struct scatter *scatter, struct scatter_slot *slot)
     struct op_host *host = scatter->host;
     struct buffer body = {0};
     ASSERT(slot->range >= scatter->first && slot->range <= scatter->last);
+    if (scatter->client != NULL && scatter->client->uncounted != NULL) stats_ask(&body, host);
     scatter->ask(slot, &body);
     struct rpc_options options = {.range = slot->range,
         .retry = scatter->writes ? RPC_DEDUPLICATED : RPC_IDEMPOTENT,

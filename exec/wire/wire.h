@@ -63,6 +63,8 @@ enum forward_batch_flags {
 
 /* From LEVEL_REGROUP on, the bucket in front of a command of COMMAND, EXEC or BATCH may have these bits. */
 enum forward_command_flags {
+    /* A range's part of an MGET or the like, which the client's node counts as a whole. Needs LEVEL_ONE_REDIS. */
+    FORWARD_PART = 0x2000,
     FORWARD_DIRECT = 0x4000, /* the client speaks Redis Cluster, so the command gathers no bucket */
     FORWARD_OVERTAKEN = 0x8000, /* later commands of the client may have run in other ranges */
 };

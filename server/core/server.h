@@ -154,7 +154,7 @@ struct command_stats {
     uint64_t failed;
     uint64_t rejected;
     uint64_t ns; /* spent in all calls */
-    struct histogram *latency_ns; /* allocated at the first call; NULL: never called */
+    struct histogram *latency_ns; /* allocated at the first call or refusal */
 };
 
 /* Counting keys walks the memtables: done at most once a second, for whoever reports. */

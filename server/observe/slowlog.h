@@ -3,7 +3,7 @@
 
 #include "server/core/server.h"
 
-/* The commands that took long on this node, for SLOWLOG and /activity. */
+/* The commands of this node's clients that took long, for SLOWLOG and /activity. */
 
 struct slowlog_entry {
     struct list_link link;
@@ -17,6 +17,9 @@ struct slowlog_entry {
 
 /* Keeps a slow command in server->slowlog. */
 void slowlog_record(struct server *server, const struct call *call, uint64_t duration_us);
+/* The same for a command that ran elsewhere: stats_sink.log_slow. */
+void slowlog_add(
+    void *ctx, const struct op_client *client, uint64_t duration_us, struct bytes arguments);
 /* Drops the oldest until there are `most`. */
 void slowlog_trim(struct server *server, uint32_t most);
 

@@ -57,7 +57,7 @@ bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes
     char text_out[CLIENT_PLACE_MAX]);
 
 /* server/redis/command_latency.c: notes a command that was over the threshold in server->latency. */
-void latency_record(struct server *server, const struct call *call, uint64_t duration_ms);
+void latency_record(struct server *server, const struct command *command, uint64_t duration_ms);
 
 /* server/redis/command_monitor.c. Shows the call to all monitors, as that of `who`. */
 void monitor_show(struct server *server, const struct call *call, const char *who);

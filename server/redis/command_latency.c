@@ -1,18 +1,18 @@
 
 #include "server/redis/command.h"
 
-/* LATENCY: commands that have kept this node's thread for latency-monitor-threshold or longer, and how long all of
- * them took. As in the slow log, the time that an answer then waits for the disk and for other nodes is no part of it;
- * DOCTOR tells of the disk. */
+/* LATENCY: the commands of this node's clients that have run for latency-monitor-threshold or longer, and how long all
+ * of them took. As in the slow log, the time that a reply waits for the disk and the network is no part of it; DOCTOR
+ * tells of the disk. */
 
 enum { GRAPH_ROWS = 4, GRAPH_COLUMNS = 80 };
 
 static const char *const event_names[LATENCY_EVENTS] = {"command", "fast-command"};
 
-void latency_record(struct server *server, const struct call *call, uint64_t duration_ms)
+void latency_record(struct server *server, const struct command *command, uint64_t duration_ms)
 {
-    struct latency_event *event = &server->latency[command_has(call->command, COMMAND_FAST)];
-    int64_t wall_s = node_now_ms(call->node) / 1000, ms = (int64_t)duration_ms;
+    struct latency_event *event = &server->latency[command_has(command, COMMAND_FAST)];
+    int64_t wall_s = node_now_ms(server->node) / 1000, ms = (int64_t)duration_ms;
     if (ms > event->highest_ms) event->highest_ms = ms;
     if (event->count == 0 || event->samples[event->count - 1].wall_s != wall_s) {
         if (event->count == LATENCY_SAMPLES)

@@ -2,6 +2,7 @@
 
 #include "base/thread.h"
 #include "commands/families.h"
+#include "exec/call/stats.h"
 #include "modules/acl/rights.h"
 #include "modules/acl/users_news.h"
 #include "modules/quota/quota.h"
@@ -32,35 +33,85 @@ void operations_register(void)
     users_index_commands();
 }
 
-static struct command_stats *stats_of(const struct server *server, const struct command *command)
+/* ---- statistics ---- */
+
+/* Returns the command's statistics, with a histogram. NULL: none are kept, or there is no memory. */
+static inline struct command_stats *stats_of(
+    const struct server *server, const struct command *command)
 {
     if (server->command_stats == NULL) return NULL;
-    uint32_t count;
-    return &server->command_stats[command - command_table(&count)];
+    struct command_stats *stats = &server->command_stats[command_place(command)];
+    if (stats->latency_ns == NULL) stats->latency_ns = calloc(1, sizeof *stats->latency_ns);
+    return stats->latency_ns != NULL ? stats : NULL;
 }
 
-static bool is_error(const struct buffer *out, size_t before)
+static inline void note_latency(struct server *server, const struct command *command, uint64_t ns)
 {
-    return out->size - out->head > before && out->at[out->head + before] == '-';
+    if (server->latency_threshold_ms != 0 && ns / 1000000 >= (uint64_t)server->latency_threshold_ms)
+        latency_record(server, command, ns / 1000000);
+}
+
+static inline void count_calls(void *ctx, const struct command_count *count)
+{
+    struct server *server = ctx;
+    struct command_stats *stats = stats_of(server, count->command);
+    uint64_t each_ns = count->calls > 1 ? count->ns / count->calls : count->ns;
+    server->counters.commands += count->calls;
+    note_latency(server, count->command, each_ns);
+    if (stats == NULL) return;
+    stats->calls += count->calls;
+    stats->failed += count->failed;
+    stats->rejected += count->rejected;
+    stats->ns += count->ns;
+    if (count->calls > 0) histogram_record_times(stats->latency_ns, each_ns, count->calls);
+}
+
+static void count_each(void *ctx, const struct command *command, const uint32_t *ns, size_t calls)
+{
+    struct server *server = ctx;
+    struct command_stats *stats = stats_of(server, command);
+    uint32_t longest_ns = 0;
+    server->counters.commands += calls;
+    if (stats == NULL) return;
+    stats->calls += calls;
+    for (size_t i = 0; i < calls; i++) {
+        stats->ns += ns[i];
+        histogram_record(stats->latency_ns, ns[i]);
+        if (ns[i] > longest_ns) longest_ns = ns[i];
+    }
+    note_latency(server, command, longest_ns);
+}
+
+static void count_errors(void *ctx, struct bytes word, uint32_t count)
+{
+    struct server *server = ctx;
+    server->counters.errors += count;
+    for (struct error_count *kind = server->error_counts;
+         kind < server->error_counts + ERROR_WORDS_MAX; kind++) {
+        if (word.size == 0 || word.size >= sizeof kind->word) return;
+        if (kind->count == 0) memcpy(kind->word, word.at, word.size);
+        if (!bytes_equal(bytes_of_text(kind->word), word)) continue;
+        kind->count += count;
+        return;
+    }
 }
 
 static void count_error(struct server *server, const struct buffer *out, size_t before)
 {
-    struct bytes reply = buffer_view(out);
-    server->counters.errors++;
-    if (reply.size <= before + 1) return; /* no memory for the error itself */
-    const char *word = (const char *)reply.at + before + 1;
-    size_t size = 0;
-    while (before + 1 + size < reply.size && word[size] > ' ')
-        size++;
-    for (struct error_count *kind = server->error_counts;
-         kind < server->error_counts + ERROR_WORDS_MAX && size < sizeof kind->word; kind++) {
-        if (kind->count == 0) memcpy(kind->word, word, size);
-        if (strlen(kind->word) != size || memcmp(kind->word, word, size) != 0) continue;
-        kind->count++;
-        return;
-    }
+    count_errors(server, stats_error_word(out, before), 1);
 }
+
+static uint64_t slow_us(void *ctx)
+{
+    const struct server *server = ctx;
+    return server->config.slowlog_us;
+}
+
+static const struct stats_sink stats_sink = {.slow_us = slow_us,
+    .count = count_calls,
+    .count_each = count_each,
+    .count_errors = count_errors,
+    .log_slow = slowlog_add};
 
 /* ---- what operations ask of this server ---- */
 
@@ -92,28 +143,24 @@ static uint64_t reply_size_max(void *ctx)
 static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t spent_ns)
 {
     struct server *server = ctx;
-    server->counters.commands++;
     if (server->tracking != NULL) tracking_ran(server, call);
-    bool failed = is_error(call->answer.out, before);
-    if (failed) count_error(server, call->answer.out, before);
+    bool failed = stats_is_error(call->answer.out, before);
     /* what is wrapped is counted by itself; errors for other nodes' clients are counted there */
     if (command_is_of_keys(call->command) &&
         (call->command->flags & (COMMAND_WRAPS | COMMAND_NAMES)) == 0)
         buckets_ran(server, call->bucket, (call->command->flags & COMMAND_WRITE) != 0);
     if (failed && call->client->door != NULL) buckets_failed(server, call->bucket);
-    struct command_stats *stats = stats_of(server, call->command);
-    if (stats != NULL) {
-        stats->calls++;
-        stats->failed += failed;
-        stats->ns += spent_ns;
-        if (stats->latency_ns == NULL) stats->latency_ns = calloc(1, sizeof *stats->latency_ns);
-        if (stats->latency_ns != NULL) histogram_record(stats->latency_ns, spent_ns);
-    }
     if (server->activity != NULL) activity_ran(server->activity, call->command, spent_ns);
-    if (spent_ns / 1000 >= server->config.slowlog_us) slowlog_record(server, call, spent_ns / 1000);
-    if (server->latency_threshold_ms != 0 &&
-        spent_ns / 1000000 >= (uint64_t)server->latency_threshold_ms)
-        latency_record(server, call, spent_ns / 1000000);
+    if (call->client->recorder != NULL) {
+        recorder_ran(call, before, spent_ns);
+    } else {
+        count_calls(server,
+            &(struct command_count){
+                .command = call->command, .calls = 1, .failed = failed, .ns = spent_ns});
+        if (failed) count_error(server, call->answer.out, before);
+        if (spent_ns / 1000 >= server->config.slowlog_us)
+            slowlog_record(server, call, spent_ns / 1000);
+    }
     if (!call->in_script) return;
     if (server->monitor_given != NULL) monitor_show(server, call, "lua");
     if (server->audit != NULL) audit_ran_in_script(server, call, before);
@@ -122,16 +169,19 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
 static void on_refused(void *ctx, const struct op_client *client, const struct command *command,
     const struct buffer *out, size_t before)
 {
-    struct command_stats *stats = command == NULL ? NULL : stats_of(ctx, command);
+    if (client->recorder != NULL) {
+        recorder_refused(client, command, out, before);
+        return;
+    }
     count_error(ctx, out, before);
     if (client->door != NULL) buckets_failed(ctx, client->bucket);
-    if (stats != NULL) stats->rejected++;
+    if (command != NULL) count_calls(ctx, &(struct command_count){command, .rejected = 1});
 }
 
 static void on_relayed(
     void *ctx, const struct op_client *client, const struct buffer *out, size_t before)
 {
-    if (!is_error(out, before)) return;
+    if (!stats_is_error(out, before)) return;
     count_error(ctx, out, before);
     buckets_failed(ctx, client->bucket);
 }
@@ -177,6 +227,7 @@ void operations_open(struct server *server)
         .limited = limit_hits_note,
         .admitted = server->config.audit_log != NULL ? audit_admitted : NULL,
         .needs_admission = audit_concerns,
+        .stats = &stats_sink,
         .ran = on_ran,
         .refused = on_refused,
         .forbidden = on_forbidden,
