@@ -169,6 +169,7 @@ enum wire_type { REGISTRY_WIRE_TYPES(REGISTRY_ONE) WIRE_TYPES };
     ONE(QUOTA_WORD, 66) \
     ONE(SENTINEL_WORD, 67) /* names of services that clients have asked for */ \
     ONE(CURSOR_WORD, 80) /* cursors of scans */ \
+    ONE(SHARED_WORD, 88) /* settings for all members, and counts of expired keys */ \
     ONE(SECRET_WORD, 96) /* rotation of the cluster secret */ \
     BLOCK(ERRAND_WORDS, 128, 128) /* executables that run on another node */
 
@@ -207,9 +208,10 @@ enum { REGISTRY_TELL_WORDS(REGISTRY_ONE, REGISTRY_BLOCK) };
     ONE(FORWARD_EXEC_ALL, 29) /* FORWARD_EXEC with a FLUSHALL, which an older leader must refuse as a whole */ \
     ONE(FORWARD_WRITTEN, 30) /* searches the WAL for a write of a watched key */ \
     ONE(FORWARD_RECLAIM, 31) /* takes the ids of empty databases back */ \
-    ONE(FORWARD_STATS, 32) /* envelope: u32 slow log threshold in us, then another body; exec/call/stats.h */
+    ONE(FORWARD_STATS, 32) /* envelope: u32 slow log threshold in us, then another body; exec/call/stats.h */ \
+    ONE(FORWARD_REPLICAS, 33) /* counts the replicas that have an entry, for WAIT */
 
-enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_STATS };
+enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_REPLICAS };
 
 /* Notes for the client's node precede the RESP reply to a forwarded command, in this order. */
 #define REGISTRY_REPLY_NOTES(ONE) \

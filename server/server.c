@@ -34,6 +34,7 @@
 #include "server/http/http.h"
 #include "server/observe/activity.h"
 #include "server/observe/settings.h"
+#include "server/observe/shared.h"
 #include "server/observe/slowlog.h"
 #include "server/observe/timeline.h"
 #include "server/observe/verdict.h"
@@ -508,6 +509,7 @@ static void close_all(struct server *server, bool checkpoint)
     slowlog_trim(server, 0);
     activity_close(server);
     sentinel_close(server);
+    shared_close(server);
     if (server->command_stats != NULL) {
         uint32_t count;
         command_table(&count);

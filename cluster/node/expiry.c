@@ -94,7 +94,7 @@ static void remove_some(struct node *node, uint64_t started_ns)
     size_t each = effect_size(ENGINE_EXPIRED_KEY, 0);
     size_t most = wal_record_size_max(engine_wal(node->host.engine)) / 2 / each;
     if (most > EXPIRED_PER_RECORD) most = EXPIRED_PER_RECORD;
-    if (most == 0 || (node->host.now_ns < node->expiry.held_until_ns && node_alone(node))) return;
+    if (most == 0 || node->host.now_ns < node->expiry.held_until_ns) return;
     node->expiry.more = true;
     for (uint32_t round = 0; round < EXPIRED_ROUNDS && node->expiry.more; round++) {
         if (node_admit_removal(node, most * each + KEY_SIZE_MAX) != OK) return;

@@ -212,7 +212,7 @@ uint64_t node_local_index(const struct node *node);
 bool node_accepted_loss(const struct node *node);
 /* Keys removed because they had expired. */
 uint64_t node_expired_count(const struct node *node);
-/* A node that is alone removes no expired keys until this monotonic time. Readers still do not see them. */
+/* The node removes no expired keys until this monotonic time. Readers still do not see them. */
 void node_hold_expiry(struct node *node, uint64_t until_ns);
 
 #endif

@@ -162,6 +162,14 @@ bool node_awaited(const struct node *node, uint64_t awaits);
 /* Reports an RPC of a kind that only newer programs know. */
 void node_unknown(struct node *node, const struct node_execution *execution, uint32_t kind);
 
+/* For an RPC at the range's leader: counts the live voters that have an entry on disk. Index 0 stands for the commit
+ * index, and also makes the leader send its entries now to followers that the majority does not need. */
+struct node_holders {
+    uint64_t index;
+    uint32_t count, voters;
+};
+struct node_holders node_count_holders(struct node *node, uint16_t range, uint64_t index);
+
 /* ---- blocked RPCs (*stays*), which the leader parks until a key is written ---- */
 
 struct node_stay_terms {

@@ -234,7 +234,7 @@ static bool serve(struct node *node, struct queue_place *place)
     enum evaluation evaluation = item_evaluate(node, item, &awaits);
     if (evaluation == EVALUATION_DONE) {
         stop_staying(node, item);
-        list_prepend(&node->requests.replies, &item->link);
+        list_append(&node->requests.replies, &item->link); /* behind the write that has served it */
         node->requests.woken = true;
         return true;
     }

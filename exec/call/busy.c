@@ -28,3 +28,14 @@ void host_end_busy_now(struct op_host *host)
     if (host->busy.ended != NULL) host->busy.ended(host->ctx);
     host->wake(host->ctx);
 }
+
+bool host_leader_is_busy(const struct op_host *host, uint16_t bucket)
+{
+    const struct node *node = host->node;
+    uint16_t range = host->busy_threshold_ms == 0 ? 0 : node_bucket_range(node, bucket);
+    uint16_t leader = range == 0 ? 0 : node_range_leader(node, range);
+    if (leader == 0 || leader == node_number(node)) return false;
+    const struct long_command *command = node_long_command(node, leader);
+    return command != NULL && command->ms >= host->busy_threshold_ms &&
+        command->killed != command->number;
+}

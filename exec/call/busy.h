@@ -14,6 +14,9 @@
 bool call_goes_on(const struct call *call);
 void host_end_busy_now(struct op_host *host);
 
+/* Returns whether another member leads the gathered bucket, and refuses commands with -BUSY now. */
+bool host_leader_is_busy(const struct op_host *host, uint16_t bucket);
+
 /* After a command and its transaction. */
 static inline void host_end_busy(struct op_host *host)
 {

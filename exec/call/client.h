@@ -131,6 +131,7 @@ struct op_client {
     uint64_t reply_size; /* with LIMIT_REPLY: the reply has at least this size */
     struct pool_entry reply_entry;
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */
+    uint64_t written_ranges; /* range_bit() of each whose replicas may lack a write of it */
     bool direct; /* it asks leaders itself, and is told where they are instead of being forwarded */
     bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */
     bool awaits_own; /* what it has written is not all committed, or what it has read */
@@ -161,6 +162,12 @@ struct op_client {
     uint16_t written_range; /* where its last write would run in a spread bucket */
     uint16_t key_pattern; /* of its user's, the one to try first: modules/acl/rights.c */
 };
+
+/* Ranges share these bits, so WAIT may ask more of them than it must. */
+static inline uint64_t range_bit(uint16_t range)
+{
+    return range == 0 ? 0 : UINT64_C(1) << range % 64;
+}
 
 /* It gives the versioned commands, one at a time, and no others. */
 static inline bool client_is_versioned(const struct op_client *client)

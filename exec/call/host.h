@@ -21,7 +21,7 @@ struct stats_sink; /* exec/call/stats.h */
 /* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
 #define REDIS_COMPATIBLE_VERSION "7.4.0"
 
-enum { MODULES_MAX = 32, MODULE_STATE_SIZE = 32, TIMER_SLOTS = 1024 };
+enum { MODULES_MAX = 40, MODULE_STATE_SIZE = 32, TIMER_SLOTS = 1024 };
 
 /* The waiters that sleep: exec/call/waiter.c. */
 struct timers {
@@ -54,6 +54,7 @@ struct op_host {
     uint32_t
         plain_string_max; /* bytes above which an edit puts a string in pages; 0: the default */
     struct busy busy;
+    uint32_t busy_threshold_ms; /* for host_leader_is_busy(); 0: never */
     size_t items; /* for progress_count(): keys that were read, and elements of replies */
     const char *redis_version; /* for scripts; NULL: REDIS_COMPATIBLE_VERSION */
     uint64_t gather_limit; /* bytes of a bucket that may gather itself into one range */
@@ -100,8 +101,7 @@ struct op_host {
     uint32_t walk_turn; /* the one that `walk_until_ns` is about */
     uint64_t walk_until_ns;
     uint64_t keys_found, keys_missed;
-    int64_t
-        keys_expired; /* what INFO adds to node_expired_count(): by commands, less those before a reset */
+    uint64_t keys_expired; /* by commands; node_expired_count() has the others */
     uint64_t fields_expired;
     uint64_t throttled; /* times that a command had to wait for room */
     struct list waiters; /* exec/call/waiter.h */

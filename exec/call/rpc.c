@@ -36,6 +36,8 @@ enum err rpc_start(
         .copy = options.copy,
         .is_for_client = options.client != NULL};
     rpc->client = options.client;
+    if (options.client != NULL && options.retry != RPC_IDEMPOTENT)
+        options.client->written_ranges |= range_bit(options.range);
     rpc->node = host->node;
     rpc->done = options.done;
     enum err err = body->failed

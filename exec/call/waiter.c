@@ -168,7 +168,13 @@ void waiter_fail(struct waiter *waiter, const struct answer_failure *failure)
 
 static void aborted_wake(struct waiter *waiter)
 {
-    waiter_fail(waiter, &waiter->command->failure);
+    if (waiter->command->failure.error != ANSWER_SOUND) {
+        waiter_fail(waiter, &waiter->command->failure);
+        return;
+    }
+    struct answer answer = waiter_call(waiter).answer;
+    answer_null(&answer);
+    waiter_finish(waiter);
 }
 
 void waiter_abort(struct waiter *waiter, const struct answer_failure *failure)
@@ -182,6 +188,13 @@ void waiter_abort(struct waiter *waiter, const struct answer_failure *failure)
     if (kind->end != NULL) kind->end(waiter);
     waiter_sleep(waiter, 0, AWAITS_NOTHING);
     waiter->host->wake(waiter->host->ctx);
+}
+
+void waiter_unblock_with_null(struct waiter *waiter, bool fails)
+{
+    struct answer_failure failure = {.error = ANSWER_SOUND};
+    if (fails) failure = answer_failure_of(ANSWER_UNBLOCKED, UNBLOCKED_TEXT);
+    waiter_abort(waiter, &failure);
 }
 
 void client_relay(struct op_client *client, size_t before)

@@ -21,6 +21,8 @@ struct waiter_kind {
     /* The client's permissions have changed from `before`; only rights_review() calls this. The callback must not end
      * another waiter of any client. NULL: the waiter is short-lived, or `is_long` covers it. */
     void (*review)(struct waiter *waiter, const struct acl_user *before);
+    /* CLIENT UNBLOCK ends the wait in a later turn: as its timeout would, or with UNBLOCKED_TEXT. NULL: it cannot. */
+    void (*unblock)(struct waiter *waiter, bool fails);
     /* Returns the memory that counts against its client; NULL: little. */
     size_t (*bytes)(const struct waiter *waiter);
     /* The wait may last for hours. It is not completed for a client that has half-closed its connection, and
@@ -100,6 +102,9 @@ static inline bool waiter_fail_if(struct waiter *waiter, const struct answer_fai
 /* For a waiter with a `command`: cancels its work now, and replies with the error in the next waiters_turn(). Unlike
  * waiter_fail(), this runs no further command of the client. */
 void waiter_abort(struct waiter *waiter, const struct answer_failure *failure);
+/* A waiter_kind.unblock for a waiter with a `command` whose timeout replies null. */
+void waiter_unblock_with_null(struct waiter *waiter, bool fails);
+#define UNBLOCKED_TEXT "client unblocked via CLIENT UNBLOCK"
 
 /* Delivers the reply that begins at `before`, which was not written by a command that ran on this node. */
 void client_relay(struct op_client *client, size_t before);

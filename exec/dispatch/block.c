@@ -108,14 +108,41 @@ bool block_concerns(const struct call *call)
         command_may_block(call->command, call->argc, call->argv);
 }
 
-/* A block of this kind has only `began_ns`. */
-static const struct waiter_kind awaits_layout = {.per_command = true};
+/* A blocking command that is submitted again later. CLIENT LIST shows it already. */
+struct deferred {
+    struct waiter waiter;
+    bool awaits_layout; /* since `began_ns` */
+    bool is_unblocked, fails;
+    uint64_t began_ns;
+};
 
-void block_await_layout(const struct call *call)
+static void unblock_deferred(struct waiter *waiter, bool fails)
 {
-    if (!block_concerns(call) || waiter_find(call->client, &awaits_layout) != NULL) return;
-    struct block *block = waiter_new(&awaits_layout, sizeof *block, call->host, call->client);
-    if (block != NULL) block->began_ns = call->host->turn_ns(call->host->ctx);
+    struct deferred *deferred = (struct deferred *)waiter;
+    deferred->is_unblocked = true;
+    deferred->fails = fails;
+}
+
+static const struct waiter_kind defers = {.unblock = unblock_deferred, .per_command = true};
+
+void block_defer(const struct call *call, enum retry_reason reason)
+{
+    struct op_client *client = call->client;
+    /* as in Redis, CLIENT UNBLOCK does not end a CLIENT PAUSE */
+    bool is_held = client->blocked && reason != RETRY_LAYOUT;
+    if (call->command == NULL || is_held || client->multi.is_open || !block_concerns(call)) return;
+    struct deferred *deferred = waiter_find(client, &defers);
+    if (deferred == NULL) deferred = waiter_new(&defers, sizeof *deferred, call->host, client);
+    if (deferred == NULL || deferred->awaits_layout || reason != RETRY_LAYOUT) return;
+    deferred->awaits_layout = true;
+    deferred->began_ns = op_turn_ns(call->host);
+}
+
+/* NULL: the client's command has not waited for its bucket's layout. */
+static const struct deferred *awaited_layout(const struct op_client *client)
+{
+    const struct deferred *deferred = waiter_find(client, &defers);
+    return deferred != NULL && deferred->awaits_layout ? deferred : NULL;
 }
 
 static void stop_waiting(struct block *block)
@@ -170,8 +197,25 @@ static void on_timeout(struct waiter *waiter)
     (void)block_end(waiter->client, BLOCK_TIMES_OUT);
 }
 
-static const struct waiter_kind waits = {
-    .end = on_end, .wake = on_timeout, .review = on_review, .bytes = on_bytes};
+static void end_block(struct block *block, enum block_end how)
+{
+    stop_waiting(block);
+    block->ended = true;
+    block->how = how;
+    node_request_end(block->waiter.host->node, &block->rpc.request);
+}
+
+/* The leader need not have looked at the keys yet. It then pops nothing. */
+static void on_unblock(struct waiter *waiter, bool fails)
+{
+    end_block((struct block *)waiter, fails ? BLOCK_FAILS : BLOCK_TIMES_OUT);
+}
+
+static const struct waiter_kind waits = {.end = on_end,
+    .wake = on_timeout,
+    .review = on_review,
+    .unblock = on_unblock,
+    .bytes = on_bytes};
 
 static void on_stays(struct node_request *request)
 {
@@ -237,7 +281,7 @@ static void on_done(void *ctx, struct rpc_reply *result)
     }
     struct answer answer = waiter_call(&block->waiter).answer;
     if (nothing && block->how == BLOCK_FAILS) {
-        answer_error(&answer, ANSWER_UNBLOCKED, "client unblocked via CLIENT UNBLOCK");
+        answer_error(&answer, ANSWER_UNBLOCKED, UNBLOCKED_TEXT);
     } else if (nothing && block->how == BLOCK_FORBIDDEN) {
         answer_error(&answer, block->refusal.error, "%s", block->refusal.text);
     } else if (nothing) {
@@ -276,7 +320,7 @@ static enum err send(const struct call *call, struct block *block)
     if (command_needs_user(call->command)) exec_hooks.put_user(&body, call->client);
     block->envelope_size = body.size;
     put_body(&body, &head, call->argc, call->argv, pins);
-    const struct block *earlier = waiter_find(call->client, &awaits_layout);
+    const struct deferred *earlier = awaited_layout(call->client);
     block->began_ns = earlier != NULL ? earlier->began_ns : call->host->turn_ns(call->host->ctx);
     block->argc = call->argc;
     return send_body(block, range, command_has(call_fenced(call), COMMAND_WRITE), &body);
@@ -296,7 +340,10 @@ void block_start(struct call *call)
         call->host->blocks.used = true;
         enum err err = block == NULL ? ERR_NOMEM : send(call, block);
         if (err == OK) {
+            const struct deferred *deferred = waiter_find(client, &defers);
             client_block(client);
+            if (deferred != NULL && deferred->is_unblocked)
+                on_unblock(&block->waiter, deferred->fails);
             return;
         }
         if (block != NULL) waiter_end(&block->waiter);
@@ -323,13 +370,32 @@ bool block_is_delayed(const struct op_client *client)
 bool block_end(struct op_client *client, enum block_end how)
 {
     if (!block_waits(client) && !block_is_delayed(client))
-        return how == BLOCK_ABANDONED && waiter_find(client, &awaits_layout) != NULL;
-    struct block *block = waiter_find(client, &waits);
-    stop_waiting(block);
-    block->ended = true;
-    block->how = how;
-    node_request_end(client->host->node, &block->rpc.request);
+        return how == BLOCK_ABANDONED && awaited_layout(client) != NULL;
+    end_block(waiter_find(client, &waits), how);
     return true;
+}
+
+/* Returns the waiter that CLIENT UNBLOCK would end, or NULL. */
+static struct waiter *find_unblockable(const struct op_client *client)
+{
+    LIST_EACH (&client->waiters, struct waiter, of_client, waiter) {
+        bool has_ended = (waiter->kind == &waits && ((struct block *)waiter)->ended) ||
+            (waiter->kind == &defers && ((struct deferred *)waiter)->is_unblocked);
+        if (waiter->kind->unblock != NULL && !has_ended) return waiter;
+    }
+    return NULL;
+}
+
+bool block_unblock(struct op_client *client, bool fails)
+{
+    struct waiter *waiter = find_unblockable(client);
+    if (waiter != NULL) waiter->kind->unblock(waiter, fails);
+    return waiter != NULL;
+}
+
+bool block_is_shown(const struct op_client *client)
+{
+    return find_unblockable(client) != NULL || client_waits_long(client);
 }
 
 uint64_t block_count(const struct op_host *host)

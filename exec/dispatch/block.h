@@ -13,9 +13,10 @@ bool block_concerns(const struct call *call);
  * call_wait() continues that wait. */
 void block_start(struct call *call);
 
-/* For a command that waits for its bucket's layout. If it is a blocking one, its timeout begins now, and block_end()
- * can abandon it. The timeout cannot end the wait yet, because the keys may have elements. */
-void block_await_layout(const struct call *call);
+/* For a command that must be submitted again. If it is a blocking one, block_unblock() finds it from now on. With
+ * RETRY_LAYOUT its timeout begins now, and block_end() can abandon it. The timeout cannot end the wait yet, because the
+ * keys may have elements. */
+void block_defer(const struct call *call, enum retry_reason reason);
 
 enum block_end {
     BLOCK_TIMES_OUT, /* the command gives its empty reply */
@@ -26,11 +27,15 @@ enum block_end {
 /* Ends the client's wait; it is unblocked a moment later. If the command was served meanwhile, it still gets that
  * reply. False: the client is not blocked on keys. */
 bool block_end(struct op_client *client, enum block_end how);
+/* For CLIENT UNBLOCK: ends any blocking command, also one that has not reached its leader. False: there is none. */
+bool block_unblock(struct op_client *client, bool fails);
+/* Returns whether CLIENT LIST shows the client as blocked. One that only waits for another node's reply is not. */
+bool block_is_shown(const struct op_client *client);
 bool block_waits(const struct op_client *client);
 /* Returns whether the client's blocking command may be waiting for a long command. block_end() can then end it even
  * before the leader has looked at its keys. */
 bool block_is_delayed(const struct op_client *client);
-/* Returns the number of this node's clients that are blocked on keys. */
+/* Returns the number of this node's clients that are blocked on keys, or in WAIT. */
 uint64_t block_count(const struct op_host *host);
 
 /* ---- at the leader of the keys ---- */

@@ -73,6 +73,7 @@ static inline bool run_write(struct call *call)
     ASSERT_IF(call->range != 0, node_serves(call->node, call->range));
     if (!call_transact(call, &ticket)) return false;
     ASSERT(!client->blocked);
+    client->written_ranges |= range_bit(call->range);
     if (!call_waits(call)) client->door->answered(client, before, ticket);
     return true;
 }
@@ -176,7 +177,7 @@ static inline __attribute__((always_inline)) bool carry_out(struct call *call, s
         refuse(call, plan);
         return true;
     case PLAN_WAIT:
-        if (plan.reason == RETRY_LAYOUT) block_await_layout(call);
+        block_defer(call, plan.reason);
         return defer(call, plan.reason);
     case PLAN_PASS:
         break;

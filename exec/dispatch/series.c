@@ -121,6 +121,7 @@ uint32_t series_run(const struct call *first, const struct resp_queue *queue)
     if (stored) {
         if (!writes) first->host->keys_found += series.count - 1; /* only the first has looked */
         ticket_t ticket = writes ? node_txn_commit(first->node) : 0;
+        if (writes) first->client->written_ranges |= range_bit(first->range);
         if (ticket == 0) ticket = call_read_ticket(first, series.view);
         answer_all(*first, &series, ticket);
     }

@@ -77,6 +77,10 @@ struct plan transaction_plan(struct call *call)
 {
     const struct op_client *client = call->client;
     ASSERT(client->multi.is_open && !client->in_flight);
+    bool needs_leader =
+        command_is_of_keys(call->command) || command_has(call->command, COMMAND_EXEC);
+    if (needs_leader && host_leader_is_busy(call->host, call->bucket))
+        return plan_abort_exec(call, plan_refuse(ANSWER_BUSY, BUSY_TEXT));
     if (!command_has(call->command, COMMAND_IN_MULTI)) return plan_queue(call);
     if (client->refused_watch != 0) return plan_of(PLAN_RUN); /* EXEC will run nothing */
     if (command_has(call->command, COMMAND_EXEC) && !client->multi.spoiled &&

@@ -28,7 +28,8 @@ static void start(
     struct call *call, const struct own_object *object, struct own_operation operation)
 {
     /* a client that has ended its side of the connection is not to get the right */
-    static const struct waiter_kind acquires = {.end = command_end, .is_long = true};
+    static const struct waiter_kind acquires = {
+        .end = command_end, .unblock = waiter_unblock_with_null, .is_long = true};
     static const struct waiter_kind asks = {.end = command_end};
     struct own_command *own = waiter_new(
         operation.what == OWN_ACQUIRE ? &acquires : &asks, sizeof *own, call->host, call->client);

@@ -113,7 +113,8 @@ static void on_end(void *ctx, struct rpc_reply *reply)
 static void run_wait(struct call *call)
 {
     enum { WAIT_MAX_MS = 24 * 3600 * 1000 };
-    static const struct waiter_kind waits = {.wake = on_deadline, .is_long = true};
+    static const struct waiter_kind waits = {
+        .wake = on_deadline, .unblock = waiter_unblock_with_null, .is_long = true};
     struct bytes id = call->argv[JOB_NAME];
     int64_t ms;
     if (!bytes_integer(call->argv[JOB_NAME + 1], &ms) || ms < 0 || ms > WAIT_MAX_MS) {

@@ -160,6 +160,8 @@ struct command_stats {
 /* Counting keys walks the memtables: done at most once a second, for whoever reports. */
 enum { ERROR_WORDS_MAX = 32 }; /* more than there are */
 
+enum { SHARED_SETTINGS = 20 };
+
 /* Of a bucket: commands run here, whoever asked, and errors that clients of this node were answered. */
 struct bucket_counters {
     uint64_t reads, writes, errors;
@@ -323,6 +325,15 @@ struct server {
     struct report_cache report;
     struct verdict_watch *verdict; /* server/observe/verdict.c's; NULL: it has not looked yet */
     struct timeline *timeline; /* server/observe/timeline.h; NULL: none yet */
+    struct {
+        uint64_t versions[SHARED_SETTINGS]; /* time in ms << 16 | member; 0: never set */
+        uint64_t changes, resend_ns;
+        ARRAY(uint64_t) confirmed; /* by member: the last of this node's changes that it has */
+        struct list setters; /* clients whose CONFIG SET waits for that */
+        uint64_t told_keys, told_fields; /* of those that have expired here */
+        uint64_t added_keys, added_fields; /* by other members, less all before a reset */
+    } shared; /* server/observe/shared.c's */
+    void (*put_replicas)(const struct op_client *client, struct buffer *out); /* into an INFO */
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
     struct error_count error_counts[ERROR_WORDS_MAX];
     struct list slowlog; /* newest first */

@@ -14,6 +14,7 @@
 #include "server/core/tls.h"
 #include "server/observe/activity.h"
 #include "server/observe/report_internal.h"
+#include "server/observe/shared.h"
 #include "server/observe/verdict.h"
 
 /* INFO, as Redis has it. */
@@ -166,9 +167,8 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("instantaneous_input_kbps", "%.2f", server->report.in_per_s / 1024);
     FIELD("instantaneous_output_kbps", "%.2f", server->report.out_per_s / 1024);
     FIELD("rejected_connections", "%llu", U(counters->connections_rejected));
-    FIELD("expired_keys", "%llu",
-        U((int64_t)node_expired_count(server->node) + server->op.keys_expired));
-    FIELD("expired_fields", "%llu", U(server->op.fields_expired));
+    FIELD("expired_keys", "%llu", U(shared_expired(server).keys));
+    FIELD("expired_fields", "%llu", U(shared_expired(server).fields));
     FIELD("evicted_keys", "%llu", U(quota_host(&server->op)->keys_evicted));
     FIELD("keyspace_hits", "%llu", U(server->op.keys_found));
     FIELD("keyspace_misses", "%llu", U(server->op.keys_missed));
@@ -205,11 +205,9 @@ static void info_replication(struct buffer *out, struct server *server, const st
     struct node_cluster_stats stats;
     struct node_member members[NODE_MEMBERS_MAX];
     uint32_t count = node_members(server->node, members, NODE_MEMBERS_MAX);
-    uint32_t listed = count < NODE_MEMBERS_MAX ? count : NODE_MEMBERS_MAX, alive = 0;
-    for (uint32_t i = 0; i < listed; i++)
-        alive += members[i].state == NODE_STATE_ALIVE;
+    uint32_t listed = count < NODE_MEMBERS_MAX ? count : NODE_MEMBERS_MAX;
     node_cluster_stats(server->node, &stats);
-    FIELD("connected_slaves", "%u", alive > 0 ? alive - 1 : 0);
+    server->put_replicas(sample->client, out);
     struct verdict verdict;
     verdict_take(server, &verdict);
     FIELD("verdict", "%s", verdict_label(verdict.state));

@@ -16,8 +16,7 @@
 #include "server/observe/slowlog.h"
 #include "types/collection/collection.h"
 
-/* Updates every copy that a subsystem keeps of a setting. All other live settings are read from server->config. */
-static void update_copies(struct server *server)
+void settings_update_copies(struct server *server)
 {
     const struct server_config *config = &server->config;
     logger_setup((enum log_level)option_word(LOG_LEVELS, config->log_level), config->log_json);
@@ -25,6 +24,7 @@ static void update_copies(struct server *server)
     node_set_deadline(server->node, config->deadline_ms);
     node_set_replace_after(server->node, config->replace_after_s);
     node_set_follows_clients(server->node, config->follow_clients);
+    server->op.busy_threshold_ms = config->busy_threshold_ms;
     server->op.gather_limit = config->gather_limit;
     server->op.script_timeout_ms = config->script_timeout_ms;
     server->op.script_memory = config->script_memory;
@@ -242,6 +242,6 @@ void setting_change(struct server *server, struct setting *setting, struct bytes
     log_info("a setting was changed until the node stops", "%s=%s", name, parsed.text);
     if (setting->room != NULL) memcpy(setting->room, parsed.text, sizeof parsed.text);
     option_store(setting->spec, &parsed, value.size > 0 ? setting->room : NULL, &server->config);
-    update_copies(server);
+    settings_update_copies(server);
     if (strcmp(name, "scrub") == 0) update_scrub(server);
 }

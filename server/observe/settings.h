@@ -3,8 +3,8 @@
 
 #include "base/option.h"
 
-/* A running node's table of settings, and their changes by CONFIG SET. A change applies to this node, until it stops.
- * The rows belong to the struct config of cli/serve.c. */
+/* A running node's table of settings, and their changes by CONFIG SET. A change applies to this node, until it stops;
+ * shared.h has the exceptions. The rows belong to the struct config of cli/serve.c. */
 
 struct server;
 
@@ -33,6 +33,8 @@ struct settings {
 struct setting *settings_find(const struct settings *settings, const char *name);
 /* Where the node serves for listen, http, peer, tls-listen or tls-http: "host:port" or "off". */
 const char *settings_served_at(const struct server *server, const char *name);
+/* Updates every copy that a subsystem keeps of a setting. All other live settings are read from server->config. */
+void settings_update_copies(struct server *server);
 /* Derives the limits of values, commands and transactions from client-memory. */
 void settings_limit_sizes(struct server *server);
 /* Sets the limit of connections, which is not above connections_most, and how many of the rest are spare. */

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "exec/call/refuse.h"
 #include "exec/call/waiter.h"
+#include "exec/call/busy.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/transaction.h"
 #include "modules/acl/rights.h"
@@ -100,6 +101,9 @@ static void run_ping(struct call *call)
         answer_array(&call->answer, 2);
         answer_text(&call->answer, "pong");
         answer_bytes(&call->answer, call->argc == 2 ? call->argv[1] : bytes_of("", 0));
+    } else if (!call->in_exec && !call->client->takes_stale &&
+        host_leader_is_busy(call->host, call->bucket)) {
+        answer_error(&call->answer, ANSWER_BUSY, BUSY_TEXT);
     } else if (call->argc == 2) {
         answer_bytes(&call->answer, call->argv[1]);
     } else {
@@ -389,8 +393,7 @@ static void run_client_unblock(struct call *call)
         reply_error(call, "CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
     } else if (integer_argument(call, call->argv[2], &id)) {
         struct session *session = session_find(call_server(call), (uint64_t)id);
-        answer_integer(&call->answer,
-            session != NULL && block_end(&session->client, fails ? BLOCK_FAILS : BLOCK_TIMES_OUT));
+        answer_integer(&call->answer, session != NULL && block_unblock(&session->client, fails));
     }
 }
 

@@ -1,11 +1,12 @@
 #include "exec/call/waiter.h"
 #include "modules/lua/eval.h"
+#include "server/observe/shared.h"
 #include "server/redis/command.h"
 #include "server/security/audit_commands.h"
 
 /* CLIENT PAUSE and UNPAUSE. A pause concerns the commands that this node's own clients send from then on. Commands
- * that are under way finish, and other nodes still forward theirs to the ranges that this node leads. A single
- * node also keeps its expired keys until the pause ends.
+ * that are under way finish, and other nodes still forward theirs to the ranges that this node leads. Expired
+ * keys are kept meanwhile: shared_hold_expiry().
  *
  * During a pause op_host.admitted points here, so commands pay nothing at other times. A RESP client is blocked with
  * its command first in its queue, and the command is dispatched anew when the pause ends. HTTP clients get a 503. */
@@ -42,7 +43,7 @@ bool pause_abandon(struct op_client *client)
 static void end_pause(struct server *server)
 {
     server->pause.until_ns = 0;
-    node_hold_expiry(server->node, 0);
+    shared_hold_expiry(server);
     server->op.admitted = server->config.audit_log != NULL ? audit_admitted : NULL;
     server->op.needs_admission = audit_concerns;
     LIST_EACH (&server->pause.clients, struct paused_client, link, paused)
@@ -113,7 +114,7 @@ static void run_client_pause(struct call *call)
         uint64_t until_ns = ms == 0 ? 0 : server_clock_ns(server) + (uint64_t)ms * NS_PER_MS;
         pause->all = all || (pause->all && server->now_ns < pause->until_ns);
         if (until_ns > pause->until_ns) pause->until_ns = until_ns;
-        node_hold_expiry(server->node, pause->until_ns);
+        shared_hold_expiry(server);
         server->op.admitted = admit;
         server->op.needs_admission = needs_admission;
         reply_ok(call);

@@ -3,6 +3,7 @@
 #include "server/core/tls.h"
 #include "server/redis/command.h"
 #include "server/redis/config_tls.h"
+#include "server/redis/replicas.h"
 #include "server/redis/sentinel.h"
 #include "server/redis/tracking.h"
 
@@ -21,6 +22,7 @@
 #include "modules/quota/syntax.h"
 #include "resp/glob.h"
 #include "server/observe/settings.h"
+#include "server/observe/shared.h"
 #include "server/observe/slowlog.h"
 #include "types/hll.h"
 
@@ -37,6 +39,7 @@ struct parameter {
     void (*set)(struct server *server, int64_t value); /* NULL: not while running */
     int64_t least, most;
     int64_t *place; /* instead of `set`: it is nothing but this number */
+    const void *field; /* that `set` writes, if that may be for all members */
     /* Instead of both, of a text. Returns why it cannot be `value`, or NULL; and only then `sets` it. */
     const char *(*take)(struct call *call, struct bytes value, bool sets);
     char room[96]; /* for a `text` that is NULL although it has a take() */
@@ -157,12 +160,13 @@ static uint32_t storable_value_max(const struct server *server)
 static void set_busy_threshold(struct server *server, int64_t value)
 {
     server->config.busy_threshold_ms = value < UINT32_MAX ? (uint32_t)value : UINT32_MAX;
+    server->op.busy_threshold_ms = server->config.busy_threshold_ms;
 }
 
 static struct parameter busy_threshold(const struct server *server, const char *name)
 {
     return (struct parameter){name, .number = server->config.busy_threshold_ms,
-        .set = set_busy_threshold, .most = INT64_MAX};
+        .set = set_busy_threshold, .most = INT64_MAX, .field = &server->config.busy_threshold_ms};
 }
 
 /* Redis' name for a setting that takes the same values. */
@@ -237,7 +241,7 @@ static const char *quota_refusal_of(struct call *call, const char *name, struct 
 }
 
 /* Answers a CONFIG SET whose arguments are sound. */
-static void set_quota(struct call *call)
+static void set_quota(struct call *call, bool is_shared)
 {
     struct quota_wish wish = {0};
     for (uint32_t i = 2; i < call->argc; i += 2)
@@ -245,7 +249,7 @@ static void set_quota(struct call *call)
     if (changes_quota(call, &wish))
         quota_change_for(call, bytes_of_text(node_bucket_name(call->node, call->bucket)), &wish);
     else
-        reply_ok(call);
+        (is_shared ? shared_reply_ok : reply_ok)(call);
 }
 
 static void redis_parameters_take(struct call *call, struct parameter out[REDIS_PARAMETERS])
@@ -436,6 +440,15 @@ static void set_password(struct call *call, struct bytes password)
         &(struct acl_change){.name = bytes_of_text(ACL_DEFAULT_NAME), .count = 2, .rules = rules});
 }
 
+/* Returns where the server keeps the parameter, or NULL. */
+static const void *field_of(const struct server *server, const struct parameter *parameter)
+{
+    if (parameter->setting == NULL)
+        return parameter->place != NULL ? parameter->place : parameter->field;
+    size_t offset = parameter->setting->spec->offset;
+    return offset < sizeof server->config ? (const uint8_t *)&server->config + offset : NULL;
+}
+
 static void run_config_set(struct call *call)
 {
     /* first all are checked, then all are set: a command that fails has changed nothing */
@@ -471,6 +484,7 @@ static void run_config_set(struct call *call)
         }
         chosen[at] = i + 1;
     }
+    bool is_shared = false;
     for (size_t i = 0; i < known; i++) {
         if (chosen[i] == 0) continue;
         const struct parameter *parameter = &parameters[i];
@@ -482,8 +496,9 @@ static void run_config_set(struct call *call)
         if (parameter->take != NULL) (void)parameter->take(call, value, true);
         if (parameter->tls_path != NULL)
             (void)config_tls_take_path(call_server(call), *parameter->tls_path, value, true);
+        is_shared |= shared_note_setting(call_server(call), field_of(call_server(call), parameter));
     }
-    set_quota(call);
+    set_quota(call, is_shared);
 }
 
 static void run_config_rewrite(struct call *call)
@@ -502,8 +517,7 @@ static void run_config_resetstat(struct call *call)
     memset(server->error_counts, 0, sizeof server->error_counts);
     memset(server->op.users->denials.counts, 0, sizeof server->op.users->denials.counts);
     server->op.keys_found = server->op.keys_missed = server->op.throttled = 0;
-    server->op.keys_expired = -(int64_t)node_expired_count(server->node);
-    server->op.fields_expired = 0;
+    shared_reset_expired(server);
     quota_host(&server->op)->keys_evicted = 0;
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {
         struct command_stats *stats = &server->command_stats[i];
@@ -536,50 +550,33 @@ static void run_role(struct call *call)
         sentinel_reply_role(call);
         return;
     }
-    answer_array(&call->answer, 3);
-    reply_integer_field(call, "master", 0);
-    answer_array(&call->answer, 0);
+    replicas_answer_role(call);
 }
 
-/* The last argument of WAIT and WAITAOF, which never wait. */
-static bool timeout_is_valid(struct call *call)
+/* The last argument of WAIT and WAITAOF. */
+static bool wait_timeout_argument(struct call *call, int64_t *ms_out)
 {
-    int64_t timeout;
     if (!bounded_argument(call, call->argv[call->argc - 1], INT64_MIN, INT64_MAX,
-            "timeout is not an integer or out of range", &timeout))
+            "timeout is not an integer or out of range", ms_out))
         return false;
-    if (timeout < 0) reply_error(call, "timeout is negative");
-    return timeout >= 0;
-}
-
-/* Whatever was answered is durable on a majority already; without replies to wait for, so is what was sent before. Of
- * that majority, all but the leader. */
-static int64_t durable_replicas(const struct node *node)
-{
-    struct node_range range;
-    node_range_status(node, 1, &range);
-    uint32_t voters = 0;
-    for (uint32_t i = 0; i < range.replica_count; i++)
-        voters += range.replicas[i].voter;
-    return voters / 2;
+    if (*ms_out < 0) reply_error(call, "timeout is negative");
+    return *ms_out >= 0;
 }
 
 static void run_wait(struct call *call)
 {
-    int64_t replicas;
-    if (integer_argument(call, call->argv[1], &replicas) && timeout_is_valid(call))
-        answer_integer(&call->answer, durable_replicas(call->node));
+    int64_t replicas, timeout_ms;
+    if (integer_argument(call, call->argv[1], &replicas) &&
+        wait_timeout_argument(call, &timeout_ms))
+        replicas_wait(call, replicas, timeout_ms, false);
 }
 
 static void run_waitaof(struct call *call)
 {
-    int64_t local, replicas;
-    if (!bounded_argument(call, call->argv[1], 0, 1, NULL, &local) ||
-        !count_argument(call, call->argv[2], &replicas) || !timeout_is_valid(call))
-        return;
-    answer_array(&call->answer, 2);
-    answer_integer(&call->answer, 1);
-    answer_integer(&call->answer, durable_replicas(call->node));
+    int64_t local, replicas, timeout_ms;
+    if (bounded_argument(call, call->argv[1], 0, 1, NULL, &local) &&
+        count_argument(call, call->argv[2], &replicas) && wait_timeout_argument(call, &timeout_ms))
+        replicas_wait(call, replicas, timeout_ms, true);
 }
 
 static void run_lastsave(struct call *call)

@@ -8,8 +8,10 @@
 #include "modules/quota/quota.h"
 #include "server/observe/activity.h"
 #include "server/observe/limit_hits.h"
+#include "server/observe/shared.h"
 #include "server/observe/slowlog.h"
 #include "server/redis/command.h"
+#include "server/redis/replicas.h"
 #include "server/redis/tracking.h"
 #include "server/security/audit_commands.h"
 
@@ -31,6 +33,8 @@ void operations_register(void)
     for (size_t i = 0; i < sizeof families / sizeof *families; i++)
         command_table_add(families[i].rows, families[i].group);
     users_index_commands();
+    module_register(&replicas_module);
+    module_register(&shared_module);
 }
 
 /* ---- statistics ---- */
@@ -208,6 +212,7 @@ void operations_open(struct server *server)
     operations_register();
     server->push_limits = (struct push_limits){.hard = 32 << 20, .soft = 8 << 20, .soft_s = 60};
     server->tracking_keys_max = 1000000;
+    server->put_replicas = replicas_put_info;
     server->op = (struct op_host){.node = server->node,
         .forget_after_ms = server->config.forget_after_s * 1000,
         .seed = server->io.seed,
@@ -217,6 +222,7 @@ void operations_open(struct server *server)
         .turn_ns = on_turn,
         .processor_ns = thread_processor_ns,
         .redis_version = server->config.redis_version,
+        .busy_threshold_ms = server->config.busy_threshold_ms,
         .gather_limit = server->config.gather_limit,
         .script_timeout_ms = server->config.script_timeout_ms,
         .script_memory = server->config.script_memory,

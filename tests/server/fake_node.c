@@ -1456,3 +1456,10 @@ void node_move_sent(struct node *node, uint64_t bytes)
 {
     (void)node, (void)bytes;
 }
+
+struct node_holders node_count_holders(struct node *node, uint16_t range, uint64_t index)
+{
+    (void)node;
+    (void)range;
+    return (struct node_holders){.index = index, .count = 1, .voters = 1};
+}

@@ -41,6 +41,7 @@ def use_features(one: Node, other: Node, name: str) -> None:
     for client in (reader, writer):
         check(client.must("DURAMEN.ONCE", name, 1, "INCR", name) == 1)
     check(reader.must("EVALSHA", digest, 1, name) == 2)
+    check(writer.must("WAIT", 1, 0) == 1 and writer.must("CONFIG", "SET", "script-timeout", "1min") == "OK")
     writer.must("ACL", "SETUSER", name, "on", ">secret")
     other.client().must("AUTH", name, "secret")
     for mode in ("leader", "directory", "quorum", "gossip"):

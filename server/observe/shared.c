@@ -1,0 +1,304 @@
+#include "server/observe/shared.h"
+
+#include <stdlib.h>
+
+#include "base/logger.h"
+#include "base/units.h"
+#include "cluster/node/level.h"
+#include "exec/call/waiter.h"
+#include "server/observe/settings.h"
+
+/* Each setting has the version of its last CONFIG SET, and the newest wins. A node sends all its settings to each live
+ * member until that has confirmed them. The confirmation has the member's own, so a node that starts learns what was
+ * set without it. A node that learns something tells all others, in case the origin has died.
+ *
+ * Settings in each RPC would be simpler, but two clients of different nodes would then see two configurations. Range 0
+ * would store them, which CONFIG SET does not do, and would need a majority.
+ *
+ *   SETTINGS, CONFIRM  u8 word, u8 type, u64 changes of the node that asks, n * {text name, u64 version, u64 value}
+ *   EXPIRED            u8 word, u8 type, u64 keys, u64 fields since the sender's last such message
+ *   HOLD               u8 word, u8 type, u64 ns for which expired keys are kept */
+
+enum { SETTINGS = 1, CONFIRM, EXPIRED, HOLD };
+enum { RESEND_MS = 100, CONFIRM_MS_MAX = 1000, HOLD_S_MAX = 60, FEW_MEMBERS = 8 };
+
+#define FIELD(path) offsetof(struct server, path), sizeof(((struct server *)NULL)->path)
+
+static const struct {
+    const char *name;
+    size_t offset, size;
+} settings[] = {
+    {"busy-reply-threshold", FIELD(config.busy_threshold_ms)},
+    {"deadline-ms", FIELD(config.deadline_ms)},
+    {"follow-clients", FIELD(config.follow_clients)},
+    {"gather-limit", FIELD(config.gather_limit)},
+    {"jobs-timeout", FIELD(config.jobs_timeout_s)},
+    {"output-limit", FIELD(config.output_limit)},
+    {"replace-after", FIELD(config.replace_after_s)},
+    {"script-memory", FIELD(config.script_memory)},
+    {"script-timeout", FIELD(config.script_timeout_ms)},
+    {"hash-max-listpack-entries", FIELD(op.encodings.hash_entries)},
+    {"hash-max-listpack-value", FIELD(op.encodings.hash_value)},
+    {"list-compress-depth", FIELD(op.encodings.list_compress_depth)},
+    {"list-max-listpack-size", FIELD(op.encodings.list_size)},
+    {"set-max-intset-entries", FIELD(op.encodings.set_integers)},
+    {"set-max-listpack-entries", FIELD(op.encodings.set_entries)},
+    {"set-max-listpack-value", FIELD(op.encodings.set_value)},
+    {"stream-node-max-bytes", FIELD(op.encodings.stream_bytes)},
+    {"stream-node-max-entries", FIELD(op.encodings.stream_entries)},
+    {"zset-max-listpack-entries", FIELD(op.encodings.zset_entries)},
+    {"zset-max-listpack-value", FIELD(op.encodings.zset_value)},
+};
+_Static_assert(sizeof settings == SHARED_SETTINGS * sizeof *settings, "each has a version");
+
+static bool has_others(const struct server *server)
+{
+    return !node_alone(server->node) && node_level(server->node) >= LEVEL_ONE_REDIS;
+}
+
+static bool is_live_other(const struct node *node, uint32_t number)
+{
+    struct node_load load;
+    return number != node_number(node) && node_member_name(node, (uint16_t)number) != NULL &&
+        node_member_state(node, (uint16_t)number, &load) <= NODE_STATE_SUSPECT;
+}
+
+/* ---- settings ---- */
+
+static void send_settings(struct server *server, uint16_t to, uint8_t type, uint64_t changes)
+{
+    struct buffer body = BUFFER_ON_STACK(16 + 64 * SHARED_SETTINGS);
+    codec_put_u8(&body, SHARED_WORD);
+    codec_put_u8(&body, type);
+    codec_put_u64(&body, changes);
+    for (size_t i = 0; i < SHARED_SETTINGS; i++) {
+        uint64_t value = 0; /* the low bytes come first */
+        if (server->shared.versions[i] == 0) continue;
+        memcpy(&value, (const uint8_t *)server + settings[i].offset, settings[i].size);
+        codec_put_text(&body, bytes_of_text(settings[i].name));
+        codec_put_u64(&body, server->shared.versions[i]);
+        codec_put_u64(&body, value);
+    }
+    node_tell(server->node, to, buffer_view(&body), bytes_of("", 0));
+}
+
+/* The count begins at a random number, so that a confirmation for an earlier process does not match. */
+static uint64_t changes_of(const struct server *server)
+{
+    return (server->run_id[0] | UINT64_C(1) << 63) + server->shared.changes;
+}
+
+/* Returns whether a live member may lack this node's settings. With `sends`, sends them to each such member. */
+static bool has_unconfirmed(struct server *server, bool sends)
+{
+    bool found = false;
+    for (uint32_t number = 1; number <= node_joined(server->node); number++) {
+        bool has_them = number < server->shared.confirmed.count &&
+            server->shared.confirmed.at[number] == changes_of(server);
+        if (has_them || !is_live_other(server->node, number)) continue;
+        if (sends) send_settings(server, (uint16_t)number, SETTINGS, changes_of(server));
+        found = true;
+    }
+    return found;
+}
+
+static void note_change(struct server *server)
+{
+    server->shared.changes++;
+    server->shared.resend_ns = 0;
+}
+
+bool shared_note_setting(struct server *server, const void *field)
+{
+    for (size_t i = 0; i < SHARED_SETTINGS; i++) {
+        if (field != (const uint8_t *)server + settings[i].offset) continue;
+        uint64_t *version = &server->shared.versions[i];
+        uint64_t now_ms = (uint64_t)node_now_ms(server->node), known_ms = *version >> 16;
+        *version = (now_ms > known_ms ? now_ms : known_ms + 1) << 16 | node_number(server->node);
+        note_change(server);
+        return true;
+    }
+    return false;
+}
+
+static void take_settings(struct server *server, uint16_t from, struct codec_reader *reader)
+{
+    while (reader->rest.size > 0) {
+        struct bytes name = codec_get_text(reader);
+        uint64_t version = codec_get_u64(reader), value = codec_get_u64(reader);
+        size_t i = 0;
+        if (reader->failed) return;
+        while (i < SHARED_SETTINGS && !bytes_equal(name, bytes_of_text(settings[i].name)))
+            i++;
+        if (i == SHARED_SETTINGS || version <= server->shared.versions[i]) continue;
+        server->shared.versions[i] = version;
+        note_change(server);
+        uint8_t *field = (uint8_t *)server + settings[i].offset;
+        if (memcmp(field, &value, settings[i].size) == 0) continue;
+        memcpy(field, &value, settings[i].size);
+        settings_update_copies(server);
+        log_info("a setting was changed by CONFIG SET on another member", "%s=%lld member=%u",
+            settings[i].name, (long long)value, from);
+    }
+}
+
+/* Without memory the member is asked again. */
+static void note_confirmed(struct server *server, uint16_t number, uint64_t changes)
+{
+    while (server->shared.confirmed.count <= number && ARRAY_ROOM(&server->shared.confirmed, 1))
+        server->shared.confirmed.at[server->shared.confirmed.count++] = 0;
+    if (number < server->shared.confirmed.count) server->shared.confirmed.at[number] = changes;
+}
+
+/* ---- a CONFIG SET that waits ---- */
+
+struct setter {
+    struct waiter waiter;
+    struct list_link link; /* in server.shared.setters */
+};
+
+static void setter_end(struct waiter *waiter)
+{
+    list_remove(&((struct setter *)waiter)->link);
+}
+
+static void setter_wake(struct waiter *waiter)
+{
+    struct call call = waiter_call(waiter);
+    reply_ok(&call);
+    waiter_finish(waiter);
+}
+
+static void wake_setters(struct server *server)
+{
+    LIST_EACH (&server->shared.setters, struct setter, link, setter) {
+        list_remove(&setter->link);
+        waiter_sleep(&setter->waiter, 0, AWAITS_NOTHING);
+        loop_wake(server->loop);
+    }
+}
+
+void shared_reply_ok(struct call *call)
+{
+    static const struct waiter_kind waits = {.end = setter_end, .wake = setter_wake};
+    struct server *server = call->host->ctx;
+    struct setter *setter = NULL;
+    if (has_others(server) && has_unconfirmed(server, true) && !call->in_exec)
+        setter = waiter_new(&waits, sizeof *setter, call->host, call->client);
+    server->shared.resend_ns = server->now_ns + RESEND_MS * MILLISECOND;
+    if (setter == NULL) {
+        reply_ok(call);
+        return;
+    }
+    list_append(&server->shared.setters, &setter->link);
+    waiter_sleep(&setter->waiter, server->now_ns + CONFIRM_MS_MAX * MILLISECOND, AWAITS_NOTHING);
+    waiter_block(call, setter, true);
+}
+
+/* ---- expired keys and fields ---- */
+
+static struct expired_counts own_expired(const struct server *server)
+{
+    return (struct expired_counts){
+        node_expired_count(server->node) + server->op.keys_expired, server->op.fields_expired};
+}
+
+struct expired_counts shared_expired(const struct server *server)
+{
+    struct expired_counts own = own_expired(server);
+    return (struct expired_counts){
+        own.keys + server->shared.added_keys, own.fields + server->shared.added_fields};
+}
+
+void shared_reset_expired(struct server *server)
+{
+    struct expired_counts own = own_expired(server);
+    server->shared.added_keys = -own.keys;
+    server->shared.added_fields = -own.fields;
+}
+
+static void tell_others(struct server *server, struct bytes message)
+{
+    for (uint32_t number = 1; has_others(server) && number <= node_joined(server->node); number++) {
+        if (is_live_other(server->node, number))
+            node_tell(server->node, (uint16_t)number, message, bytes_of("", 0));
+    }
+}
+
+static void tell_expired(struct server *server)
+{
+    struct expired_counts own = own_expired(server);
+    if (own.keys == server->shared.told_keys && own.fields == server->shared.told_fields) return;
+    struct buffer body = BUFFER_ON_STACK(2 + 2 * sizeof(uint64_t));
+    codec_put_u8(&body, SHARED_WORD);
+    codec_put_u8(&body, EXPIRED);
+    codec_put_u64(&body, own.keys - server->shared.told_keys);
+    codec_put_u64(&body, own.fields - server->shared.told_fields);
+    server->shared.told_keys = own.keys;
+    server->shared.told_fields = own.fields;
+    tell_others(server, buffer_view(&body));
+}
+
+/* Of several pauses at a time, the last change counts. */
+static void hold_expiry(struct server *server, uint64_t ns)
+{
+    if (!node_alone(server->node) && ns > HOLD_S_MAX * SECOND) ns = HOLD_S_MAX * SECOND;
+    node_hold_expiry(server->node, ns == 0 ? 0 : server_clock_ns(server) + ns);
+}
+
+void shared_hold_expiry(struct server *server)
+{
+    uint64_t now_ns = server_clock_ns(server), until_ns = server->pause.until_ns;
+    uint64_t ns = until_ns > now_ns ? until_ns - now_ns : 0;
+    struct buffer body = BUFFER_ON_STACK(2 + sizeof ns);
+    codec_put_u8(&body, SHARED_WORD);
+    codec_put_u8(&body, HOLD);
+    codec_put_u64(&body, ns);
+    tell_others(server, buffer_view(&body));
+    hold_expiry(server, ns);
+}
+
+/* ---- events ---- */
+
+static void on_message(struct op_host *host, uint16_t from, struct bytes message)
+{
+    struct server *server = host->ctx;
+    struct codec_reader reader = {.rest = bytes_skip(message, 1)};
+    uint8_t type = codec_get_u8(&reader);
+    uint64_t number = codec_get_u64(&reader);
+    if (type == EXPIRED) {
+        server->shared.added_keys += number;
+        server->shared.added_fields += codec_get_u64(&reader);
+    }
+    if (type == HOLD) hold_expiry(server, number);
+    if (reader.failed || (type != SETTINGS && type != CONFIRM)) return;
+    take_settings(server, from, &reader);
+    if (type == SETTINGS) {
+        send_settings(server, from, CONFIRM, number);
+        return;
+    }
+    note_confirmed(server, from, number);
+    if (server->shared.setters.count > 0 && !has_unconfirmed(server, false)) wake_setters(server);
+}
+
+/* In a small cluster the counts leave in the turn that changes them, so they arrive before the command's reply. */
+static void on_ending(struct op_host *host)
+{
+    struct server *server = host->ctx;
+    if (host->stats == NULL) return; /* the host is not a server's */
+    bool is_due = server->now_ns >= server->shared.resend_ns;
+    if (is_due || node_joined(server->node) <= FEW_MEMBERS) tell_expired(server);
+    if (!is_due) return;
+    server->shared.resend_ns = server->now_ns + RESEND_MS * MILLISECOND;
+    if (!has_others(server) || !has_unconfirmed(server, true)) wake_setters(server);
+}
+
+struct module shared_module = {.ending = on_ending,
+    .message = on_message,
+    .message_first = SHARED_WORD,
+    .message_last = SHARED_WORD};
+
+void shared_close(struct server *server)
+{
+    free(server->shared.confirmed.at);
+}
