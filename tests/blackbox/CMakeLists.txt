@@ -2,6 +2,7 @@
 foreach(slice 1 2 3 4)
     script_test(compatibility/redis_suite.sh NAME redis_suite.${slice} ARGS --slice ${slice} 4 LABELS long)
     script_test(compatibility/redis_suite.sh NAME valkey_suite.${slice} ARGS --valkey --slice ${slice} 4 LABELS long)
+    script_test(compatibility/redis_suite.sh NAME valkey_suite_cluster.${slice} ARGS --cluster --valkey --slice ${slice} 4 LABELS long serial)
     script_test(compatibility/redis_suite.sh NAME redis_suite_cluster.${slice} ARGS --cluster --slice ${slice} 4 LABELS long serial)
 endforeach()
 script_test(compatibility/clients.sh LABELS long io)

@@ -1,9 +1,9 @@
 #!/bin/bash
-# Runs units of Redis's own Tcl suite against a node: usage redis_suite.sh [--cluster | --valkey] [--slice K N | unit ...]
+# Runs units of Redis's own Tcl suite against a node: usage redis_suite.sh [--cluster] [--valkey] [--slice K N | unit ...]
 #
 # With --valkey it runs the suite of Valkey 9.1, from Debian sid, and skips the tests of valkey_suite_skips.txt.
 #
-# With --cluster against the last of three nodes, which leads nothing and so hands every command on.
+# With --cluster against the last of three nodes, which forwards every command. The run fails if it becomes the leader.
 #
 # The suite is not part of this repository. It is taken from Debian 12's source package of redis,
 # fetched once into $BUILD/redis-suite. Without a network (or apt, or tclsh) the test is skipped.
@@ -44,7 +44,8 @@ if [ "${1:-}" = --cluster ]; then
     nodes=3
     export DURAMEN_FOLLOW_CLIENTS=no
     shift
-elif [ "${1:-}" = --valkey ]; then
+fi
+if [ "${1:-}" = --valkey ]; then
     suite=valkey release=sid older_encodings='' one_database=''
     # The suite's other units need a server of their own, or test only internals.
     units="unit/type/string:101 unit/type/incr:27 unit/type/hash:82 unit/type/list:251 unit/type/list-2:2
@@ -89,10 +90,10 @@ address() { # of what, in the line that says ready
 }
 
 mkfifo "$logs/ready"
-peer=off join=()
-[ "$nodes" -eq 1 ] || peer=127.0.0.1:0
+peer=off http=off join=()
+[ "$nodes" -eq 1 ] || peer=127.0.0.1:0 http=127.0.0.1:0
 for ((i = 1; i <= nodes; i++)); do
-    "$program" serve --data "$data/$i" --listen 127.0.0.1:0 --http off --enable-debug-command --peer "$peer" "${join[@]}" \
+    "$program" serve --data "$data/$i" --name "n$i" --listen 127.0.0.1:0 --http "$http" --enable-debug-command --peer "$peer" "${join[@]}" \
         >"$logs/ready" 2>"$logs/node$i" &
     started+=($!)
     if ! read -r -t 30 line <"$logs/ready"; then
@@ -106,14 +107,22 @@ port=$(address resp)
 port=${port##*:}
 [ -n "$port" ] || { echo "no RESP address in: $line"; exit 1; }
 
+is_follower() { # as one of three voters of range 1, which has the numbered buckets
+    [ "$nodes" -eq 1 ] || "$program" status --node "127.0.0.1:$port" --json |
+        python3 -c 'import json, sys; first = json.load(sys.stdin)["ranges"][0]
+sys.exit(first["leader"] in ("n3", None) or [each["role"] for each in first["replicas"]] != ["voter"] * 3)'
+}
+make_follower() { # a lead stays for ten minutes where it was last sent
+    [ "$nodes" -gt 1 ] || return 0
+    for _ in {1..60}; do
+        "$program" leader transfer n1 --node "127.0.0.1:$port" >/dev/null && is_follower && return
+        sleep 1
+    done
+    echo "the first node does not take the lead"
+    exit 1
+}
+
 sed -n 's/^\([^#].*[^ ]\) *| .*$/\1/p' "$here/${suite}_suite_skips.txt" >"$logs/skips"
-# These two set stream-node-max-entries on the node that they ask, which is not the one that trims.
-[ "$nodes" -eq 1 ] ||
-    printf '%s\n' "XADD with LIMIT consecutive calls" "XTRIM with LIMIT delete entries no more than limit" >>"$logs/skips"
-# These lower busy-reply-threshold on that node, and not on the one that runs the script.
-[ "$nodes" -eq 1 ] || printf '%s\n' "/^Timedout " "/ and script timeout$" >>"$logs/skips"
-# This one looks for the command in the statistics of that node, too.
-[ "$nodes" -eq 1 ] || echo "XGROUP DESTROY should unblock XREADGROUP with -NOGROUP" >>"$logs/skips"
 
 mkdir "$logs/tree" && cp -r "$cache/tree/runtest" "$cache/tree/tests" "$logs/tree" || exit 1
 if [ $suite = valkey ]; then
@@ -146,8 +155,7 @@ failed=0
 for entry in $units; do
     unit=${entry%:*} least=${entry#*:}
     [ $# -eq 0 ] || [[ " $* " == *" $unit "* ]] || continue
-    # its histograms are of the commands that a node has run itself
-    [ "$nodes" -eq 1 ] || [ "$unit" != unit/latency-monitor ] || continue
+    make_follower
     log=$logs/${unit//\//_}
     options=()
     [[ " $older_encodings " != *" $unit "* ]] || options+=(--ignore-encoding)
@@ -158,6 +166,7 @@ for entry in $units; do
         --baseport "$(free_port)" --clients 1 --no-latency --durable --tags "$unit_tags" \
         --skipfile "$logs/skips" --single "$unit") >"$log" 2>&1
     result=$?
+    is_follower || { echo "$unit: the node under test leads its keys"; failed=1; }
     sed -i 's/\x1b\[[0-9;]*m//g' "$log"
     passed=$(grep -c '^\[ok\]' "$log")
     wrong=$(grep -cE '^\[(err|exception)\]' "$log")
