@@ -14,7 +14,8 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     reply.reader = (struct codec_reader){.rest = bytes};
     struct op_client *client = rpc->client;
     if (client != NULL && request->limit != LIMIT_NONE) client->limit = request->limit;
-    if (client != NULL && request->stats.size > 0) stats_take(client, request->stats);
+    if (client != NULL && request->stats.size > 0 && !rpc->is_counted)
+        stats_take(client, request->stats);
     /* its reservation in the pool has ended, and the door counts the client's buffers only later */
     if (client != NULL && bytes.size > CLIENT_LITTLE && client->door != NULL &&
         client->door->keeps != NULL)

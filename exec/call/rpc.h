@@ -46,6 +46,7 @@ struct rpc {
     struct node *node;
     struct op_client *client;
     rpc_done *done;
+    bool is_counted; /* its owner has counted the command, so the leader's statistics are dropped */
     bool active; /* started, and neither completed nor cancelled */
 };
 

@@ -25,6 +25,7 @@ struct block {
     struct rpc rpc;
     size_t envelope_size; /* of the FORWARD_STATS and FORWARD_AS_USER in front of the request */
     uint64_t began_ns;
+    const struct command *command;
     uint32_t argc;
     bool waits; /* it has stayed, and was not ended */
     bool ended;
@@ -205,10 +206,16 @@ static void end_block(struct block *block, enum block_end how)
     node_request_end(block->waiter.host->node, &block->rpc.request);
 }
 
-/* The leader need not have looked at the keys yet. It then pops nothing. */
+/* The leader need not have looked at the keys yet. It then pops nothing. As in Redis, the command is in the
+ * statistics when CLIENT UNBLOCK replies. */
 static void on_unblock(struct waiter *waiter, bool fails)
 {
-    end_block((struct block *)waiter, fails ? BLOCK_FAILS : BLOCK_TIMES_OUT);
+    struct block *block = (struct block *)waiter;
+    const struct op_host *host = waiter->host;
+    struct command_count count = {.command = block->command, .calls = 1, .failed = fails};
+    block->rpc.is_counted = stats_are_sent(host);
+    if (block->rpc.is_counted) host->stats->count(host->ctx, &count);
+    end_block(block, fails ? BLOCK_FAILS : BLOCK_TIMES_OUT);
 }
 
 static const struct waiter_kind waits = {.end = on_end,
@@ -322,6 +329,7 @@ static enum err send(const struct call *call, struct block *block)
     put_body(&body, &head, call->argc, call->argv, pins);
     const struct deferred *earlier = awaited_layout(call->client);
     block->began_ns = earlier != NULL ? earlier->began_ns : call->host->turn_ns(call->host->ctx);
+    block->command = call->command;
     block->argc = call->argc;
     return send_body(block, range, command_has(call_fenced(call), COMMAND_WRITE), &body);
 }

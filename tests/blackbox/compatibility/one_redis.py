@@ -154,6 +154,7 @@ def test_client_unblock_ends_every_wait_that_client_list_shows() -> None:
                 expect(unblock(commands), None)
             leader.freeze()
             expect(unblock(commands, "ERROR").word, "UNBLOCKED")  # type: ignore[attr-defined]
+        expect(counts(boss)["cmdstat_blpop"], ["calls=42", "rejected_calls=0", "failed_calls=2"])
         expect(boss.pipeline([("RPUSH", "jobs", 1), ("LLEN", "jobs")]), [1, 1])
 
         boss.must("BUCKET", "CREATE", "locks", "MODE", "directory")

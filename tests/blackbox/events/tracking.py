@@ -203,14 +203,14 @@ def derived_key_changes_before_the_reply(cluster):
     node, leader, slow = cluster
     tag, slow_tag = ("{%s}" % key_of_range(wanted, cluster.ranges) for wanted in (2, 3))
     key = tag.encode() + b"race"
-    with tracked(node) as client, tracked(node) as witness, leader.client() as writer:
+    with tracked(node) as client, tracked(node) as witness, leader.client() as writer, node.client() as watcher:
         client.must("EVAL_RO", DERIVE, 1, tag, "known")
         witness.must("GET", key)
-        writer.must("CONFIG", "RESETSTAT")
+        watcher.must("CONFIG", "RESETSTAT")
         slow.freeze()
         client.send("GET", slow_tag)
         client.send("EVAL_RO", DERIVE, 1, tag, "race")
-        eventually(lambda: b"cmdstat_eval_ro" in writer.must("INFO", "commandstats") or leader_of(cluster, 2) != leader.name)
+        eventually(lambda: b"cmdstat_eval_ro" in watcher.must("INFO", "commandstats") or leader_of(cluster, 2) != leader.name)
         writer.must("SET", key, 1)
         told(witness)
         slow.thaw()
