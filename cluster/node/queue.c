@@ -56,20 +56,6 @@ static bool is_of_key(const struct key_queue *queue, uint16_t bucket, struct byt
     return queue->bucket == bucket && bytes_equal(key_of(queue), key);
 }
 
-/* Adds the queue's key to the counts of keys, or takes it off, unless another queue has that key. */
-static void count_key(struct key_queues *queues, const struct key_queue *queue, int change)
-{
-    uint64_t hash = hash64(queues->seed + queue->bucket, key_of(queue));
-    bool only = true, only_of_loss = queue->notices_loss;
-    TABLE_EACH (&queues->by_key, hash, struct key_queue, by_key, other) {
-        if (other == queue || !is_of_key(other, queue->bucket, key_of(queue))) continue;
-        only = false;
-        only_of_loss &= !other->notices_loss;
-    }
-    if (only) queues->keys += change;
-    if (only_of_loss) queues->keys_of_loss += change;
-}
-
 /* Finds or makes it; NULL: no memory. */
 static struct key_queue *queue_of(
     struct key_queues *queues, const struct node_stay_terms *terms, struct bytes key)
@@ -94,7 +80,6 @@ static struct key_queue *queue_of(
         return NULL;
     }
     if (queue->notices_loss) list_append(&queues->of_loss, &queue->of_loss);
-    count_key(queues, queue, 1);
     return queue;
 }
 
@@ -121,7 +106,6 @@ void queue_leave(struct key_queues *queues, struct queue_place *place)
     list_remove(&place->link);
     place->queue = NULL;
     if (queue->places.count > 0) return;
-    count_key(queues, queue, -1);
     table_remove(&queues->by_key, &queue->by_key);
     list_remove(&queue->ready);
     list_remove(&queue->of_loss);

@@ -27,7 +27,6 @@ struct key_queues {
     struct list of_loss; /* queues that wake when their key is deleted or changes its type */
     struct list timed; /* queues with a timer */
     uint64_t seed;
-    int64_t keys, keys_of_loss; /* keys with a queue; keys with a queue in `of_loss` */
 };
 
 /* Adds `place` to the queue of one of the keys, unless the same RPC has just joined that queue. False: no memory. */

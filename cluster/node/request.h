@@ -207,7 +207,6 @@ void node_request_end(struct node *node, struct node_request *request);
 /* The RPCs of all members that are parked on this node. */
 struct node_stay_stats {
     uint64_t requests, queues;
-    int64_t keys, keys_of_loss; /* keys with waiters; those with a waiter that `notices_loss` */
 };
 void node_stay_stats(const struct node *node, struct node_stay_stats *out);
 

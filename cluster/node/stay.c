@@ -354,8 +354,6 @@ void stays_free(struct node *node)
 
 void node_stay_stats(const struct node *node, struct node_stay_stats *out)
 {
-    *out = (struct node_stay_stats){.requests = node->stays.count,
-        .queues = node->stays.queues.by_key.count,
-        .keys = node->stays.queues.keys,
-        .keys_of_loss = node->stays.queues.keys_of_loss};
+    *out = (struct node_stay_stats){
+        .requests = node->stays.count, .queues = node->stays.queues.by_key.count};
 }

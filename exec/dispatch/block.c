@@ -1,6 +1,9 @@
 #include "exec/dispatch/block.h"
 
+#include <stdlib.h>
+
 #include "base/check.h"
+#include "base/hash.h"
 #include "cluster/node/keepalive.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/hooks.h"
@@ -409,4 +412,49 @@ bool block_is_shown(const struct op_client *client)
 uint64_t block_count(const struct op_host *host)
 {
     return host->blocks.count;
+}
+
+/* Appends a hash of each key that the block waits for. Its lowest bit is set for an XREADGROUP. */
+static void put_key_hashes(const struct block *block, uint64_t seed, struct buffer *hashes)
+{
+    struct forward_arguments arguments = {0};
+    struct codec_reader reader;
+    struct key_list keys;
+    uint32_t skipped;
+    seed += head_of(block, &reader).bucket;
+    if (forward_get_arguments(&reader, &arguments) &&
+        command_keys(block->command, arguments.argc, arguments.argv, &keys)) {
+        const struct command *inner =
+            command_inner(block->command, arguments.argc, arguments.argv, &skipped);
+        bool of_group = inner->kind == KIND_STREAM_READ && command_has(inner, COMMAND_WRITE);
+        /* a second run has the destination of a BLMOVE */
+        for (uint32_t i = 0; i < keys.runs[0].count; i++)
+            codec_put_u64(hashes, hash64(seed, key_list_at(&keys, i)) << 1 | of_group);
+    }
+    forward_arguments_deinit(&arguments);
+}
+
+static int compare_hashes(const void *a, const void *b)
+{
+    return (load_u64(a) > load_u64(b)) - (load_u64(a) < load_u64(b));
+}
+
+struct blocking_keys block_count_keys(struct op_host *host)
+{
+    struct blocking_keys count = {0};
+    struct buffer hashes = {0};
+    LIST_EACH (&host->waiters, struct waiter, of_host, waiter) {
+        const struct block *block = (const struct block *)waiter;
+        if (waiter->kind == &waits && block->waits)
+            put_key_hashes(block, op_hash_seed(host), &hashes);
+    }
+    uint64_t hash, last = 0;
+    if (hashes.size > 0) qsort(hashes.at, hashes.size / sizeof hash, sizeof hash, compare_hashes);
+    for (size_t at = 0; at < hashes.size; at += sizeof hash, last = hash) {
+        hash = load_u64(hashes.at + at);
+        count.all += hash >> 1 != last >> 1;
+        count.of_groups += hash != last && (hash & 1) != 0;
+    }
+    buffer_deinit(&hashes);
+    return count;
 }

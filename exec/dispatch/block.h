@@ -37,6 +37,12 @@ bool block_waits(const struct op_client *client);
 bool block_is_delayed(const struct op_client *client);
 /* Returns the number of this node's clients that are blocked on keys, or in WAIT. */
 uint64_t block_count(const struct op_host *host);
+/* The distinct keys that this node's clients are blocked on; too few if there is no memory. Takes time for each. */
+struct blocking_keys {
+    uint64_t all;
+    uint64_t of_groups; /* with an XREADGROUP, which also ends when the key is deleted */
+};
+struct blocking_keys block_count_keys(struct op_host *host);
 
 /* ---- at the leader of the keys ---- */
 

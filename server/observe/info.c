@@ -88,10 +88,9 @@ static void info_clients(struct buffer *out, struct server *server, const struct
     FIELD("maxclients", "%u", server->config.connections_max);
     FIELD("client_memory", "%llu", U(sample->clients));
     FIELD("blocked_clients", "%llu", U(block_count(&server->op) + server->pause.clients.count));
-    struct node_stay_stats stays;
-    node_stay_stats(server->node, &stays);
-    FIELD("total_blocking_keys", "%llu", U(stays.keys));
-    FIELD("total_blocking_keys_on_nokey", "%llu", U(stays.keys_of_loss));
+    struct blocking_keys keys = block_count_keys(&server->op);
+    FIELD("total_blocking_keys", "%llu", U(keys.all));
+    FIELD("total_blocking_keys_on_nokey", "%llu", U(keys.of_groups));
     FIELD("pubsub_clients", "%llu", U(messages_stats(&server->op).subscribers));
     FIELD("tracking_clients", "%llu", U(server->tracking_stats.clients));
     FIELD("http_connections", "%u", server->http_stats.connections);

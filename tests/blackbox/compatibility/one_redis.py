@@ -157,6 +157,12 @@ def test_client_unblock_ends_every_wait_that_client_list_shows() -> None:
         expect(counts(boss)["cmdstat_blpop"], ["calls=42", "rejected_calls=0", "failed_calls=2"])
         expect(boss.pipeline([("RPUSH", "jobs", 1), ("LLEN", "jobs")]), [1, 1])
 
+        mover = follower.client()
+        mover.send("BLMOVE", "from", "to", "LEFT", "LEFT", 0)
+        eventually(lambda: info(boss, "clients")["total_blocking_keys"] == "1")
+        expect(info(leader.client(), "clients")["total_blocking_keys"], "0")
+        mover.close()
+
         boss.must("BUCKET", "CREATE", "locks", "MODE", "directory")
         owner = leader.enter("locks")
         owner.must("OWN", "lock", "TTL", 60000)
