@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "exec/call/refuse.h"
+#include "exec/dispatch/block.h"
 #include "modules/acl/users.h"
 #include "modules/pubsub/messages.h"
 #include "server/redis/command.h"
@@ -35,7 +36,7 @@ static struct traits traits_of(const struct session *session, const struct sessi
     if (list_is_linked(&session->in_monitors)) flags[count++] = 'O';
     if (session->client.subscriptions > 0) flags[count++] = 'P';
     if (session->client.multi.is_open) flags[count++] = 'x';
-    if (session->client.blocked) flags[count++] = 'b';
+    if (block_is_shown(&session->client)) flags[count++] = 'b';
     if ((session->flags & SESSION_CLOSE_AFTER) != 0) flags[count++] = 'c';
     if (session->client.takes_stale) flags[count++] = 'r';
     if (tracker != NULL) flags[count++] = 't';
