@@ -121,6 +121,7 @@ struct op_client {
     bool is_counted; /* that command: crossings_check_command() */
     bool migrates; /* it is `duramen import` or `duramen follow` */
     bool takes_stale; /* it reads what this node happens to have */
+    bool no_touch; /* CLIENT NO-TOUCH: its reads do not count for eviction */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
     struct node_reruns reruns; /* of the client's next command */
     uint64_t disk_read; /* it waits for this disk read now; 0: for none */

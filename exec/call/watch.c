@@ -37,6 +37,7 @@ struct watches {
     struct table absent; /* keys that had no version, by bucket and key */
     struct table known; /* all that clients watch, by list, bucket and key */
     uint64_t lists; /* so many were begun */
+    uint64_t clients; /* that watch keys now */
     uint32_t counts[NODE_BUCKETS_MAX]; /* of those in `known`, by bucket */
     struct watch *abandoned;
     /* For clients of other nodes, by token. The oldest make room for new ones, and are WATCH_LOST then. */
@@ -213,6 +214,7 @@ static struct watch *watch_new(struct op_client *client, struct bytes key, bool 
     watch->generation = client->generation;
     watch->base.bucket = client->bucket;
     watches->counts[client->bucket]++;
+    watches->clients += client->watched == NULL;
     watch->base.next = client->watched;
     client->watched = &watch->base;
     count_watch(client, watch, true);
@@ -255,6 +257,8 @@ void watch_forget(struct op_client *client, uint32_t newest)
     for (; newest > 0 && client->watched != NULL; newest--) {
         struct watch *watch = watch_of(client->watched);
         client->watched = watch->base.next;
+        if (client->watched == NULL && client->host->watches != NULL)
+            client->host->watches->clients--;
         count_watch(client, watch, false);
         watch_free(client->host->watches, watch);
     }
@@ -271,6 +275,7 @@ void watch_forget_all(struct op_client *client)
     ASSERT(host->watches != NULL);
     rest->next_abandoned = host->watches->abandoned;
     host->watches->abandoned = rest;
+    host->watches->clients--;
     client->watched = NULL;
     if (client->door != NULL && client->door->keeps != NULL)
         client->door->keeps(client, 0 - client->watched_bytes);
@@ -293,6 +298,12 @@ bool watched_bucket_is_gone(const struct op_client *client)
             return true;
     }
     return false;
+}
+
+struct watch_counts watch_counts(const struct op_host *host)
+{
+    if (host->watches == NULL) return (struct watch_counts){0};
+    return (struct watch_counts){host->watches->clients, host->watches->known.count};
 }
 
 void watch_add_buckets(const struct op_host *host, struct bucket_set *set)

@@ -21,6 +21,11 @@ void watch_spoil(struct op_client *client);
 bool watched_changed(const struct op_client *client);
 /* Returns whether the bucket of one of the client's keys has lost its id. */
 bool watched_bucket_is_gone(const struct op_client *client);
+/* Of this node's clients. A key counts once for each client that watches it. */
+struct watch_counts {
+    uint64_t clients, keys;
+};
+struct watch_counts watch_counts(const struct op_host *host);
 /* Adds the buckets in which this node's clients watch keys. */
 void watch_add_buckets(const struct op_host *host, struct bucket_set *set);
 /* Returns whether this node cannot check one of the keys by its version or by the table of absent keys. */

@@ -63,6 +63,7 @@ enum forward_batch_flags {
 
 /* From LEVEL_REGROUP on, the bucket in front of a command of COMMAND, EXEC or BATCH may have these bits. */
 enum forward_command_flags {
+    FORWARD_NO_TOUCH = 0x1000, /* CLIENT NO-TOUCH is on. Needs LEVEL_ONE_REDIS. */
     /* A range's part of an MGET or the like, which the client's node counts as a whole. Needs LEVEL_ONE_REDIS. */
     FORWARD_PART = 0x2000,
     FORWARD_DIRECT = 0x4000, /* the client speaks Redis Cluster, so the command gathers no bucket */

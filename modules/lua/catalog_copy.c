@@ -218,6 +218,7 @@ static enum taken take_state(const struct inquiry *inquiry, struct codec_reader 
     if (epoch != copy->epoch) copy_forget_scripts(copy);
     copy->epoch = epoch;
     copy->oldest_place = oldest_place;
+    copy->figures.evicted = oldest_place > 0 ? oldest_place - 1 : 0;
     copy->known = same_libraries || take_libraries(copy, libraries, version);
     copy->asked_ns = asked_ns;
     copy->lease_end_ns = asked_ns + (leased ? CATALOG_LEASE_NS : 0);

@@ -58,6 +58,7 @@ void copy_forget_scripts(struct catalog_copy *copy);
 
 struct copy_figures {
     uint64_t scripts, script_bytes, libraries, functions;
+    uint64_t evicted; /* scripts of EVAL, in the whole cluster, as last heard */
     uint64_t library_version;
     uint64_t questions; /* RPCs to other nodes, or to this node's own range */
 };

@@ -46,6 +46,7 @@ static void touch_keys(struct call *call, struct evictor *evictor, const struct 
     const struct command *command = call->command;
     struct key_list keys;
     bool writes = command_has(command, COMMAND_WRITE);
+    if (call->client->no_touch && !writes && strcmp(command->name, "touch") != 0) return;
     if (command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_NAMES | COMMAND_DELETES) ||
         (!writes && (call->host->keys_found == mark->keys_found || call->host->quotas->peeks)) ||
         !command_keys(command, call->argc, call->argv, &keys))

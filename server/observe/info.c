@@ -4,6 +4,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "exec/call/watch.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/key_counts.h"
 #include "modules/acl/sight.h"
@@ -93,6 +94,9 @@ static void info_clients(struct buffer *out, struct server *server, const struct
     FIELD("total_blocking_keys_on_nokey", "%llu", U(keys.of_groups));
     FIELD("pubsub_clients", "%llu", U(messages_stats(&server->op).subscribers));
     FIELD("tracking_clients", "%llu", U(server->tracking_stats.clients));
+    struct watch_counts watched = watch_counts(&server->op);
+    FIELD("watching_clients", "%llu", U(watched.clients));
+    FIELD("total_watched_keys", "%llu", U(watched.keys));
     FIELD("http_connections", "%u", server->http_stats.connections);
     const struct client_pause *pause = &server->pause;
     uint64_t now_ns = server_clock_ns(server);
@@ -168,6 +172,8 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("rejected_connections", "%llu", U(counters->connections_rejected));
     FIELD("expired_keys", "%llu", U(shared_expired(server).keys));
     FIELD("expired_fields", "%llu", U(shared_expired(server).fields));
+    FIELD("expired_subkeys", "%llu", U(shared_expired(server).fields)); /* Redis' name for them */
+    FIELD("evicted_scripts", "%llu", U(eval_figures(&server->op).copy.evicted));
     FIELD("evicted_keys", "%llu", U(quota_host(&server->op)->keys_evicted));
     FIELD("keyspace_hits", "%llu", U(server->op.keys_found));
     FIELD("keyspace_misses", "%llu", U(server->op.keys_missed));
@@ -193,6 +199,9 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("acl_access_denied_bucket", "%llu", U(server->op.users->denials.counts[DENIED_BUCKET]));
     FIELD("acl_access_denied_db", "%llu", U(server->op.users->denials.counts[DENIED_DATABASE]));
     FIELD("slow_readers_dropped", "%llu", U(counters->slow_readers));
+    /* a command that is too large is refused, and its connection stays */
+    FIELD("client_query_buffer_limit_disconnections", "%d", 0);
+    FIELD("client_output_buffer_limit_disconnections", "%llu", U(counters->slow_readers));
     FIELD("throttled", "%llu", U(server->op.throttled));
     FIELD("http_requests", "%llu", U(counters->http_requests));
     FIELD("http_refused", "%llu", U(server->http_stats.refused));

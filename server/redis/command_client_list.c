@@ -43,7 +43,7 @@ static struct traits traits_of(const struct session *session, const struct sessi
     if (tracker != NULL && (tracker->flags & TRACKER_BROKEN) != 0) flags[count++] = 'R';
     if (tracker != NULL && (tracker->flags & TRACKER_BCAST) != 0) flags[count++] = 'B';
     if ((session->flags & SESSION_NO_EVICT) != 0) flags[count++] = 'e';
-    if ((session->flags & SESSION_NO_TOUCH) != 0) flags[count++] = 'T';
+    if (session->client.no_touch) flags[count++] = 'T';
     if ((session->flags & SESSION_UNIX) != 0) flags[count++] = 'U';
     if (count == 0) flags[0] = 'N';
     return traits;

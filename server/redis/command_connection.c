@@ -81,7 +81,8 @@ void connection_reset(struct session *session)
     tracking_stop(session);
     changefeed_unwatch(&session->client);
     session->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT);
-    session->flags &= ~(uint32_t)(SESSION_NO_EVICT | SESSION_NO_TOUCH);
+    session->flags &= ~(uint32_t)SESSION_NO_EVICT;
+    session->client.no_touch = false;
     session->client.takes_stale = false;
     session->client.direct = session->server->config.redis_cluster == REDIS_CLUSTER_YES;
     session->client.bucket = session->client.database = 0;
@@ -412,18 +413,19 @@ static void run_client_reply(struct call *call)
     }
 }
 
-/* No client is evicted anyway. Reads leave a trace only in buckets that evict, and there whatever a client says. */
+/* NO-EVICT has the variant SESSION_NO_EVICT, and NO-TOUCH none. No client is evicted anyway. */
 static void run_client_switch(struct call *call)
 {
     struct session *session = call_session(call);
     bool on = argument_is(call->argv[2], "on");
-    if (on || argument_is(call->argv[2], "off")) {
-        session->flags &= ~call->command->variant;
-        if (on) session->flags |= call->command->variant;
-        reply_ok(call);
-    } else {
+    if (!on && !argument_is(call->argv[2], "off")) {
         reply_syntax_error(call);
+        return;
     }
+    if (call->command->variant == 0) session->client.no_touch = on;
+    session->flags &= ~call->command->variant;
+    if (on) session->flags |= call->command->variant;
+    reply_ok(call);
 }
 
 /* No client is redirected because of this: the node forwards its commands. */
@@ -450,7 +452,7 @@ const struct command commands_connection[] = {
     {"client|no-evict", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_switch, "ON|OFF",
         "7.0.0", "O(1)", "Accepted: clients are never evicted", .variant = SESSION_NO_EVICT},
     {"client|no-touch", 3, COMMAND_LOADING, NO_KEYS, run_client_switch, "ON|OFF", "7.2.0", "O(1)",
-        "Accepted, and only shown by CLIENT LIST", .variant = SESSION_NO_TOUCH},
+        "Do not count the reads of this connection for eviction"},
     /* what it does to EXEC's one reply nobody could say */
     {"client|reply", 3, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_SETS_STATE, NO_KEYS,
         run_client_reply, "ON|OFF|SKIP", "3.2.0", "O(1)",

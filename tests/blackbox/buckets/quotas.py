@@ -10,7 +10,7 @@ import sys
 import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import KNOWN_ERRORS, Cluster, Node, RespError, check, eventually, main, temp_folder  # noqa: E402
+from cluster import KEEP_LEADER, KNOWN_ERRORS, Cluster, Node, RespError, check, eventually, main, temp_folder  # noqa: E402
 from lib import dump, labels, run  # noqa: E402
 
 LEADERS = 3
@@ -403,6 +403,29 @@ def test_backups_have_quotas():
                 cache = info(there, "cache")
                 check((cache["max_bytes"], cache["eviction"]) == (1 << 20, b"allkeys-lfu"), cache)
                 there.close()
+
+
+@labels("long")
+def test_reads_with_no_touch_do_not_count():
+    with Cluster(3, ranges=4, args=KEEP_LEADER) as cluster:
+        cluster.client().must("BUCKET", "SET", "0", "MAXKEYS", "100", "EVICTION", "allkeys-lfu")
+        for node in cluster:
+            client, key = node.client(), node.name
+
+            def counts(*commands):
+                client.must_all([("DEL", key), ("SET", key, "v")])
+                before = client.must("OBJECT", "FREQ", key)
+                client.must_all(commands * 100)
+                return client.must("OBJECT", "FREQ", key) > before
+
+            reads = [("GET", key), ("EVAL", "return redis.call('GET', KEYS[1])", 1, key), ("MULTI",), ("GET", key), ("EXEC",)]
+            client.must("CLIENT", "NO-TOUCH", "ON")
+            check(b" flags=T " in client.must("CLIENT", "INFO") and not counts(*reads), node.name)
+            key += " touched"
+            check(counts(("TOUCH", key)), node.name)
+            client.must("RESET")
+            key += " and read"
+            check(counts(("GET", key)), node.name)
 
 
 main()

@@ -201,6 +201,22 @@ def test_blocking_keys_are_counted_once():
         counts(0, 0)
 
 
+def test_info_has_the_counts_of_redis_7_4():
+    with Node() as node, node.client() as client, node.client() as other:
+        def watches(clients, keys):
+            return is_in_info(client, "watching_clients:%d" % clients) and is_in_info(client, "total_watched_keys:%d" % keys)
+
+        client.must("WATCH", "a", "b", "a")
+        other.must("WATCH", *range(20000))
+        check(watches(2, 20002))
+        other.close()
+        eventually(lambda: watches(1, 2))
+        client.must_all([("MULTI",), ("HSETEX", "hash", "PX", 0, "FIELDS", 1, "a", 1), ("EXEC",)])
+        check(watches(0, 0) and is_in_info(client, "expired_subkeys:1") and is_in_info(client, "evicted_scripts:0"))
+        client.must_all(("EVAL", "return %d" % i, 0) for i in range(503))
+        eventually(lambda: client.must("EVAL", "return 502", 0) and is_in_info(client, "evicted_scripts:3"))
+
+
 def test_help_names_every_subcommand():
     with Node() as node, node.client() as client:
         names = [name.decode().upper().split("|") for name in client.must("COMMAND", "LIST") if b"|" in name]
