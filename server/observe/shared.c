@@ -121,6 +121,14 @@ bool shared_note_setting(struct server *server, const void *field)
     return false;
 }
 
+/* As in Redis, a restart with a flag undoes CONFIG SET. Otherwise a rolling restart could never change the setting. */
+static bool is_given_later(const struct server *server, const char *name, uint64_t version)
+{
+    const struct setting *setting = settings_find(server->config.settings, name);
+    return setting != NULL && setting->asked != NULL && !setting->remembered &&
+        (int64_t)(version >> 16) < server->started_wall_ms;
+}
+
 static void take_settings(struct server *server, uint16_t from, struct codec_reader *reader)
 {
     while (reader->rest.size > 0) {
@@ -131,6 +139,7 @@ static void take_settings(struct server *server, uint16_t from, struct codec_rea
         while (i < SHARED_SETTINGS && !bytes_equal(name, bytes_of_text(settings[i].name)))
             i++;
         if (i == SHARED_SETTINGS || version <= server->shared.versions[i]) continue;
+        if (is_given_later(server, settings[i].name, version)) continue;
         server->shared.versions[i] = version;
         note_change(server);
         uint8_t *field = (uint8_t *)server + settings[i].offset;

@@ -274,6 +274,10 @@ def test_config_set_reaches_every_leader() -> None:
         check("100 ms" in str(second.cmd("EVAL", "while true do end", 1, "k")))
         leader.start()
         eventually(lambda: settings(leader.client()) == [b"100ms", b"0"])
+        leader.args += ["--script-timeout", "7s"]
+        leader.restart()
+        eventually(lambda: settings(leader.client())[1] == b"0")
+        expect(settings(leader.client())[0], b"7000ms")
 
 
 if __name__ == "__main__":
