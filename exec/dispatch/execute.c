@@ -58,9 +58,10 @@ static struct call call_of(struct context *context, uint16_t bucket)
     call.execution = context->execution;
     context->client.direct |= (bucket & FORWARD_DIRECT) != 0;
     context->client.no_touch |= (bucket & FORWARD_NO_TOUCH) != 0;
+    context->client.refuses_new_fields |= (bucket & FORWARD_OLD_FIELDS) != 0;
     call.overtaken = (bucket & FORWARD_OVERTAKEN) != 0;
     call.is_part = (bucket & FORWARD_PART) != 0;
-    call.bucket = bucket % FORWARD_NO_TOUCH;
+    call.bucket = bucket % FORWARD_LOWEST_FLAG;
     call.range = context->execution->range;
     call.wait = context->wait;
     call.view = context->wait != NULL ? NODE_PENDING : NODE_COMMITTED;
@@ -479,7 +480,7 @@ static uint64_t prefetch_batch(struct context *context, uint32_t count)
     struct leaf_batch leaves;
     leaves.count = 0;
     for (uint32_t i = 0; i < count && i < most; i++) {
-        uint16_t bucket = codec_get_u16(&reader) % FORWARD_NO_TOUCH;
+        uint16_t bucket = codec_get_u16(&reader) % FORWARD_LOWEST_FLAG;
         if (!forward_get_arguments(&reader, arguments)) break;
         op_prefetch_add(context->host, &leaves, bucket, arguments->argc, arguments->argv);
     }

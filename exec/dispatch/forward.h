@@ -24,8 +24,11 @@ static inline uint16_t forward_flags(const struct call *call)
 {
     bool is_direct = call->client->direct && node_level(call->node) >= LEVEL_REGROUP;
     bool no_touch = call->client->no_touch && node_level(call->node) >= LEVEL_ONE_REDIS;
+    bool has_old_fields =
+        call->client->refuses_new_fields && node_level(call->node) >= LEVEL_ONE_REDIS;
     return (is_direct ? FORWARD_DIRECT : 0) | (call->overtaken ? FORWARD_OVERTAKEN : 0) |
-        (call->is_part ? FORWARD_PART : 0) | (no_touch ? FORWARD_NO_TOUCH : 0);
+        (call->is_part ? FORWARD_PART : 0) | (no_touch ? FORWARD_NO_TOUCH : 0) |
+        (has_old_fields ? FORWARD_OLD_FIELDS : 0);
 }
 
 /* Gives an answer as another node has written it, or an error if it cannot be one. */

@@ -636,7 +636,7 @@ static bool add_again(struct pipeline *pipeline, struct piece *old, bool is_part
     const struct command *command = command_resolve(arguments.argc, arguments.argv, NULL);
     struct call call =
         client_call(pipeline->waiter.client, command, arguments.argc, arguments.argv);
-    call.bucket = bucket % FORWARD_NO_TOUCH;
+    call.bucket = bucket % FORWARD_LOWEST_FLAG;
     call.is_part = (bucket & FORWARD_PART) != 0;
     bool was_spread = node_bucket_range(call.node, call.bucket) == 0 &&
         pipeline->layouts < node_bucket_switched(call.node, call.bucket);

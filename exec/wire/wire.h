@@ -63,6 +63,8 @@ enum forward_batch_flags {
 
 /* From LEVEL_REGROUP on, the bucket in front of a command of COMMAND, EXEC or BATCH may have these bits. */
 enum forward_command_flags {
+    FORWARD_OLD_FIELDS = 0x800, /* op_client.refuses_new_fields. Needs LEVEL_ONE_REDIS. */
+    FORWARD_LOWEST_FLAG = FORWARD_OLD_FIELDS,
     FORWARD_NO_TOUCH = 0x1000, /* CLIENT NO-TOUCH is on. Needs LEVEL_ONE_REDIS. */
     /* A range's part of an MGET or the like, which the client's node counts as a whole. Needs LEVEL_ONE_REDIS. */
     FORWARD_PART = 0x2000,

@@ -102,7 +102,7 @@ static void run_ping(struct call *call)
         answer_array(&call->answer, 2);
         answer_text(&call->answer, "pong");
         answer_bytes(&call->answer, call->argc == 2 ? call->argv[1] : bytes_of("", 0));
-    } else if (!call->in_exec && !call->client->takes_stale &&
+    } else if (!call->in_exec && !call->client->takes_stale && !call->client->is_sentinel &&
         host_leader_is_busy(call->host, call->bucket)) {
         answer_error(&call->answer, ANSWER_BUSY, BUSY_TEXT);
     } else if (call->argc == 2) {
