@@ -47,6 +47,7 @@ struct sent {
     uint64_t connection, sent_ns;
     unsigned channel;
     bool scripted, received;
+    bool is_doubtful; /* a script with -UNKNOWN, which may commit after its connection's next one */
 };
 
 struct listening {
@@ -191,6 +192,7 @@ static const char *take_published(struct actor *actor, enum answer_error error, 
         ++*next;
     struct sent *message = &all->messages.at[(*next)++];
     struct answer_piece count;
+    message->is_doubtful = error == ANSWER_UNKNOWN && message->scripted;
     if (error == ANSWER_UNKNOWN) return NULL;
     message->state = error == ANSWER_SOUND ? MESSAGE_PUBLISHED : MESSAGE_REFUSED;
     if (error != ANSWER_SOUND) return message->received ? "the message was delivered" : NULL;
@@ -224,13 +226,21 @@ static void on_reply(struct actor *actor, struct bytes reply)
 
 /* ---- pushes ---- */
 
-/* The last message that the subscription got from this connection; NULL: none. */
+static bool has_received(const struct listening *subscription, uint32_t number)
+{
+    for (size_t i = 0; i < subscription->received.count; i++) {
+        if (subscription->received.at[i] == number) return true;
+    }
+    return false;
+}
+
+/* The last message that the subscription got from this connection, except doubtful ones; NULL: none. */
 static const struct sent *last_from(
     const struct pubsub_actors *all, const struct listening *subscription, uint64_t connection)
 {
     for (size_t i = subscription->received.count; i-- > 0;) {
         const struct sent *message = &all->messages.at[subscription->received.at[i]];
-        if (message->connection == connection) return message;
+        if (message->connection == connection && !message->is_doubtful) return message;
     }
     return NULL;
 }
@@ -242,7 +252,10 @@ static bool has_gap(const struct actor *actor, unsigned topic, const struct sent
     const struct pubsub_actors *all = actor->state;
     const struct listening *subscription = &all->subscriptions[actor->which][topic];
     const struct sent *first = all->messages.at + subscription->first;
-    bool linked = before != NULL && before->sent_ns > subscription->known_ns &&
+    /* the leader's message arrives even if its client's node has died with earlier ones; sim_messages.c checks that */
+    bool is_of_leader = message->scripted &&
+        node_bucket_range(actor->cluster->machines[actor->machine].node, ACTOR_BUCKET) != 0;
+    bool linked = before != NULL && !is_of_leader && before->sent_ns > subscription->known_ns &&
         actor->cluster->now_ns - before->sent_ns < (uint64_t)KEPT_MS * MILLISECOND;
     for (const struct sent *other = before != NULL && before >= first ? before + 1 : first;
         other < message; other++) {
@@ -275,8 +288,9 @@ static const char *take_message(struct actor *actor, unsigned topic, struct byte
         !bytes_equal(channel.text, bytes_of_text(topics[message->channel].name)))
         return "the message was published to another channel";
     if (message->state == MESSAGE_REFUSED) return "the message was refused";
-    if (before == message) return "the message has arrived twice";
-    if (before != NULL && before > message) return "a later message has overtaken it";
+    if (has_received(subscription, (uint32_t)number)) return "the message has arrived twice";
+    if (before != NULL && before > message && !message->is_doubtful)
+        return "a later message has overtaken it";
     if (has_gap(actor, topic, message, before)) return "an earlier message is missing";
     uint32_t *received = ARRAY_ADD(&subscription->received);
     ASSERT(received != NULL);
