@@ -15,7 +15,7 @@ layer(modules_lua_sandbox SOURCES lua/sandbox/array.c lua/sandbox/base.c lua/san
   lua/sandbox/meter.c lua/sandbox/number.c lua/sandbox/pattern.c lua/sandbox/redis.c lua/sandbox/sandbox.c
   lua/sandbox/scratch.c lua/sandbox/script.c lua/sandbox/sha1.c lua/sandbox/shebang.c lua/sandbox/struct.c
   USES resp types PkgConfig::LUA PkgConfig::OPENSSL m)
-layer(modules_pubsub_core SOURCES pubsub/core/link.c pubsub/core/pubsub.c pubsub/core/records.c pubsub/core/topics.c
+layer(modules_pubsub_core SOURCES pubsub/core/link.c pubsub/core/order.c pubsub/core/pubsub.c pubsub/core/records.c pubsub/core/topics.c
   USES exec_wire)
 layer(modules_quota_ledger SOURCES quota/ledger/heat.c quota/ledger/ledger.c USES cluster_map exec_wire)
 layer(modules_directory_own SOURCES directory/own/channel.c directory/own/check.c directory/own/near.c

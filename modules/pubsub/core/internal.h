@@ -6,6 +6,23 @@
 #include "exec/wire/wire.h"
 #include "modules/pubsub/core/pubsub.h"
 
+enum { BUFFER_KEEP = 64 << 10 };
+
+/* How far this node has delivered the messages of a range, or of a node. */
+struct sequence {
+    struct pubsub_position passed;
+    struct pubsub_position given_up; /* up to here, messages that still come are too late */
+    struct pubsub_position delivered; /* the last message of a range */
+    struct pubsub_position published; /* this node's last pubsub_pass() in a range */
+};
+
+/* `message` has a kind, channel and payload if the role is that of a message. */
+struct ordered_record {
+    enum order_role role;
+    struct pubsub_position position;
+    struct pubsub_message message;
+};
+
 /* The link to another node: a stream of records in each direction (modules/pubsub/core/link.c). */
 struct link {
     uint16_t number;
@@ -30,6 +47,11 @@ struct link {
     uint64_t peer_mark; /* the same for the peer's changes; 0: not all its interests are here */
     uint64_t wants; /* the number of the last message that the peer wanted */
     bool drops; /* that message was dropped */
+    struct sequence marks; /* the peer's pubsub_mark() */
+    uint64_t stalled_ns; /* since when the first record of `in` waits; 0: it does not */
+    struct pubsub_position awaited; /* by that record */
+    bool awaits_original; /* that record is a copy */
+    bool gives_up; /* waiting is of no use */
 };
 
 /* The number of a topic's subscribers on another node. */
@@ -68,12 +90,31 @@ struct pubsub {
     uint64_t began_ns, surveyed_ns, flushed_ns;
     uint64_t work; /* of deliveries in this turn */
     bool refused; /* a publisher waits for pubsub_is_ready() */
+    uint64_t sent; /* counts messages, including copies */
+    /* modules/pubsub/core/order.c's */
+    struct link *own; /* to this node itself; NULL until the first ordered record */
+    ARRAY(struct sequence) ranges; /* by range - 1 */
+    struct pubsub_position mark;
+    bool is_unmarked; /* a message was put into a link since `mark` */
+    bool is_in_turn, is_giving_up;
+    bool has_moved; /* an ordered record was taken, so a stall may be over */
     struct pubsub_stats stats;
 };
 
 static inline struct bytes topic_name(const struct topic *topic)
 {
     return bytes_of(topic->name, topic->size);
+}
+
+static inline bool is_before(struct pubsub_position a, struct pubsub_position b)
+{
+    return a.epoch != b.epoch ? a.epoch < b.epoch : a.count < b.count;
+}
+
+/* Returns whether messages that had to follow the link's next one were delivered without it. */
+static inline bool order_is_late(const struct link *link)
+{
+    return is_before(link->marks.passed, link->marks.given_up);
 }
 
 /* ---- modules/pubsub/core/topics.c ---- */
@@ -98,6 +139,10 @@ void topics_match(struct pubsub *pubsub, enum topic_kind kind, struct bytes chan
     void (*each)(struct pubsub *pubsub, struct topic *topic, void *ctx), void *ctx);
 /* Calls on_gap() for the topic's subscribers on this node. */
 void topic_report_gap(struct pubsub *pubsub, const struct topic *topic);
+/* The same for all topics. */
+void topics_report_gap(struct pubsub *pubsub);
+/* Delivers a message that has come through a link. If it `is_late`, its subscribers are told of a gap instead. */
+void topics_deliver(struct pubsub *pubsub, const struct pubsub_message *message, bool is_late);
 /* Gives a message, a struct pubsub_message, to the subscribers of the topic on this node. */
 void topic_deliver(struct pubsub *pubsub, struct topic *topic, void *message);
 
@@ -106,11 +151,17 @@ void topic_deliver(struct pubsub *pubsub, struct topic *topic, void *message);
 /* Each appends a record to the stream of an open link. Without memory link->out has `failed`. */
 void record_put_message(
     struct link *link, enum topic_kind kind, struct bytes channel, struct bytes payload);
+void record_put_ordered(struct link *link, const struct ordered_record *record);
 void record_put_interest(struct link *link, const struct topic *topic, size_t count);
 void record_put_setting(struct link *link, const struct pubsub *pubsub);
 void record_put_mark(struct link *link, uint64_t changes);
 /* `topic` NULL: any topic may have lost a message. */
 void record_put_gap(struct link *link, const struct topic *topic);
+enum { RECORD_ORDERED = 6 }; /* the first byte of such a record */
+/* False: the record is of another type, or malformed. */
+bool record_get_ordered(struct bytes record, struct ordered_record *record_out);
+/* Changes the role of an ordered record to ORDER_AFTER, in place. */
+void record_turn_into_wait(uint8_t *record);
 /* Applies a record from another node. False: it is malformed, or there is no memory. */
 bool record_take(struct pubsub *pubsub, struct link *link, struct bytes record);
 
@@ -122,6 +173,28 @@ bool link_is_awaited(const struct pubsub *pubsub, const struct link *link);
 bool link_holds_publishers(const struct pubsub *pubsub, const struct link *link);
 /* Call after appending to the link's stream. */
 void link_wrote(struct pubsub *pubsub, struct link *link);
+/* Returns the link to that node, or a new one. NULL: no memory. */
+struct link *link_get(struct pubsub *pubsub, uint16_t number);
+/* Takes complete records, until one has to wait or the turn's time is over. */
+void link_take_records(struct pubsub *pubsub, struct link *link);
 void links_free(struct pubsub *pubsub);
+
+/* ---- modules/pubsub/core/order.c ---- */
+
+/* Returns whether the link's first record has to wait, and notes for what. */
+bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered_record *record);
+void order_receive(struct pubsub *pubsub, struct link *link, const struct ordered_record *record);
+/* Takes the records that have waited, and gives up the waits that are overdue. */
+void order_turn(struct pubsub *pubsub);
+void order_peer_restarted(struct pubsub *pubsub, uint16_t number);
+/* All interests of the peer have arrived. It was sent no originals so far, so it is told to use the copies. */
+void order_peer_known(struct pubsub *pubsub, struct link *link);
+/* Writes a record without a message to all links. `skips_receivers`: not to those that got the last message. */
+void order_tell(struct pubsub *pubsub, enum order_role role, struct pubsub_position position,
+    bool skips_receivers);
+/* Makes pubsub.own. False: no memory. */
+bool order_open(struct pubsub *pubsub);
+/* Receives what was written to pubsub.own. */
+void order_loop_back(struct pubsub *pubsub);
 
 #endif

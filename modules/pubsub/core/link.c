@@ -26,7 +26,6 @@ enum {
     WINDOW = 1 << 20, /* sent and not yet taken */
     RECORD_MAX = 1 << 30,
     OUT_MAX = 128 << 20, /* beyond the interests with which a stream begins */
-    BUFFER_KEEP = 64 << 10,
     TURN_WORK = 2 << 20, /* then subscribers are sent what they have, before more is taken */
 };
 #define SURVEY_NS (5 * MILLISECOND)
@@ -110,15 +109,18 @@ static void open_streams(struct pubsub *pubsub, struct link *link)
             if (count > 0) record_put_interest(link, topic, count);
         }
     }
+    if (pubsub->mark.count > 0) {
+        record_put_ordered(
+            link, &(struct ordered_record){.role = ORDER_PASSED, .position = pubsub->mark});
+    }
     record_put_setting(link, pubsub);
     record_put_mark(link, pubsub->changes);
     link->out_max = queued(link) + OUT_MAX;
     progress(pubsub, link);
 }
 
-/* Links are made for all numbers up to this one, so that the array has no holes; those of no member stay idle. NULL: no
- * memory. */
-static struct link *link_open(struct pubsub *pubsub, uint16_t number)
+/* Links are made for all numbers up to this one, so that the array has no holes; those of no member stay idle. */
+struct link *link_get(struct pubsub *pubsub, uint16_t number)
 {
     while (pubsub->links.count < number) {
         struct link *link = ARRAY_ROOM(&pubsub->links, 1) ? calloc(1, sizeof *link) : NULL;
@@ -172,28 +174,37 @@ static void survey(struct pubsub *pubsub, struct link *link)
 
 /* ---- receiving ---- */
 
-/* Takes whole records, as far as this turn has time for them. */
-static void take_records(struct pubsub *pubsub, struct link *link)
+void link_take_records(struct pubsub *pubsub, struct link *link)
 {
     uint64_t mark = link->peer_mark, taken = link->received;
     link->behind = false;
     for (struct bytes rest; (rest = buffer_view(&link->in)).size >= 4;) {
         size_t size = load_u32(rest.at);
         if (size <= RECORD_MAX && size > rest.size - 4) break;
-        if (pubsub->work > TURN_WORK) {
+        struct bytes bytes = bytes_of(rest.at + 4, size);
+        struct ordered_record ordered;
+        bool is_ordered = size > 0 && size <= RECORD_MAX && bytes.at[0] == RECORD_ORDERED &&
+            record_get_ordered(bytes, &ordered);
+        bool is_tired = pubsub->work > TURN_WORK && !pubsub->is_giving_up;
+        /* a script's reply arrives right behind its messages, and its client expects the reply first */
+        bool is_early = is_ordered && !pubsub->is_in_turn && link != pubsub->own;
+        if (is_tired || is_early || (is_ordered && order_stalls(pubsub, link, &ordered))) {
             link->behind = true;
             taken -= rest.size;
-            pubsub->config.wake(pubsub->config.ctx);
+            if (is_tired) pubsub->config.wake(pubsub->config.ctx);
             break;
         }
-        if (size > RECORD_MAX || !record_take(pubsub, link, bytes_of(rest.at + 4, size))) {
+        if (is_ordered) {
+            order_receive(pubsub, link, &ordered);
+        } else if (size > RECORD_MAX || !record_take(pubsub, link, bytes)) {
             give_up(pubsub, link);
             return;
         }
         buffer_consume(&link->in, 4 + size);
     }
     if (link->in.size == 0) buffer_reset(&link->in, BUFFER_KEEP);
-    if (taken > link->taken) link->taken = taken;
+    if (taken <= link->taken) return;
+    link->taken = taken;
     link->owes = true;
     if (mark == 0) progress(pubsub, link);
 }
@@ -213,7 +224,7 @@ static void take_bytes(
         buffer_append(&link->in, bytes.at, bytes.size) != OK)
         return;
     link->received += bytes.size;
-    take_records(pubsub, link);
+    link_take_records(pubsub, link);
 }
 
 static void take_ack(struct pubsub *pubsub, struct link *link, uint64_t acked, bool gap)
@@ -239,7 +250,7 @@ void pubsub_told(struct pubsub *pubsub, uint16_t from, struct bytes packet)
     uint64_t peer_id = codec_get_u64(&in), own_id = codec_get_u64(&in);
     uint64_t offset = codec_get_u64(&in), acked = codec_get_u64(&in), mark = codec_get_u64(&in);
     if (in.failed || from == 0 || from == pubsub->config.self) return;
-    struct link *link = link_open(pubsub, from);
+    struct link *link = link_get(pubsub, from);
     if (link == NULL) return;
     reach(pubsub, link);
     if (peer_id > link->peer_id) {
@@ -247,6 +258,7 @@ void pubsub_told(struct pubsub *pubsub, uint16_t from, struct bytes packet)
         link->peer_id = peer_id;
         forget(pubsub, link);
         if (has_restarted) link->has_dropped = false; /* its subscribers are new */
+        if (has_restarted) order_peer_restarted(pubsub, from);
     }
     if (own_id > link->own_id) { /* this node runs on a folder that is older than one it had */
         link->own_id = own_id;
@@ -268,15 +280,17 @@ void pubsub_turn(struct pubsub *pubsub)
     bool surveys = now_ns(pubsub) - pubsub->surveyed_ns >= SURVEY_NS;
     uint16_t peers = pubsub->config.peers(pubsub->config.ctx);
     if (peers > 1 && peers > pubsub->links.count) {
-        (void)link_open(pubsub, peers); /* without memory: the next time */
+        (void)link_get(pubsub, peers); /* without memory: the next time */
         surveys = true;
     }
     if (surveys) pubsub->surveyed_ns = now_ns(pubsub);
+    bool is_behind = false;
     for (size_t i = 0; i < pubsub->links.count; i++) {
         struct link *link = pubsub->links.at[i];
         if (surveys && link->number != pubsub->config.self) survey(pubsub, link);
-        if (link->behind) take_records(pubsub, link);
+        is_behind |= link->behind;
     }
+    if (is_behind) order_turn(pubsub);
 }
 
 /* ---- sending ---- */

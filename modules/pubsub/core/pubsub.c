@@ -23,6 +23,7 @@ struct pubsub *pubsub_new(const struct pubsub_config *config)
     if (pubsub == NULL) return NULL;
     pubsub->config = *config;
     pubsub->changes = 1;
+    pubsub->mark = (struct pubsub_position){.node = config->self, .epoch = config->start};
     pubsub->began_ns = config->now_ns(config->ctx);
     pubsub_turn(pubsub);
     return pubsub;
@@ -35,6 +36,7 @@ void pubsub_free(struct pubsub *pubsub)
     ASSERT(pubsub->by_name.count == 0 && pubsub->by_both.count == 0);
     table_deinit(&pubsub->by_name);
     table_deinit(&pubsub->by_both);
+    free(pubsub->ranges.at);
     free(pubsub);
 }
 
@@ -131,9 +133,20 @@ bool pubsub_is_ready(struct pubsub *pubsub)
     for (size_t i = 0; i < pubsub->links.count; i++) {
         const struct link *link = pubsub->links.at[i];
         if (link->peer_mark != 0 && buffer_view(&link->out).size <= BACKLOG_READY) continue;
-        if (!link_holds_publishers(pubsub, link)) continue;
+        if (link == pubsub->own ? buffer_view(&link->in).size <= BACKLOG_READY
+                                : !link_holds_publishers(pubsub, link))
+            continue;
         pubsub->refused = true;
         return false;
+    }
+    return true;
+}
+
+bool pubsub_is_flushed(const struct pubsub *pubsub)
+{
+    for (size_t i = 0; i < pubsub->links.count; i++) {
+        const struct link *link = pubsub->links.at[i];
+        if (link->messages_end > link->acked && link_is_awaited(pubsub, link)) return false;
     }
     return true;
 }
@@ -141,6 +154,8 @@ bool pubsub_is_ready(struct pubsub *pubsub)
 struct publication {
     enum topic_kind kind;
     struct pubsub_message message;
+    const struct ordered_record *ordered; /* NULL: a plain message */
+    bool loops_back; /* this node's subscribers get it through pubsub.own */
     uint64_t count;
 };
 
@@ -148,14 +163,19 @@ struct publication {
 static bool send_message(struct pubsub *pubsub, struct link *link, const struct publication *one)
 {
     size_t backlog = buffer_view(&link->out).size;
-    if (link->wants == pubsub->stats.published) return !link->drops;
-    link->wants = pubsub->stats.published;
+    if (link->wants == pubsub->sent) return !link->drops;
+    link->wants = pubsub->sent;
     link->drops =
         backlog > BACKLOG_SILENT && (backlog > BACKLOG_MAX || !link_holds_publishers(pubsub, link));
     pubsub->stats.dropped += link->drops;
     if (link->drops) return false;
-    record_put_message(link, one->kind, one->message.channel, one->message.payload);
-    link_wrote(pubsub, link);
+    if (one->ordered != NULL) {
+        record_put_ordered(link, one->ordered);
+    } else {
+        record_put_message(link, one->kind, one->message.channel, one->message.payload);
+    }
+    pubsub->is_unmarked = true;
+    if (link->open) link_wrote(pubsub, link);
     return true;
 }
 
@@ -163,7 +183,11 @@ static void publish_through(struct pubsub *pubsub, struct topic *topic, void *ct
 {
     struct publication *publication = ctx;
     publication->count += topic_count(topic);
-    topic_deliver(pubsub, topic, &publication->message);
+    if (!publication->loops_back) {
+        topic_deliver(pubsub, topic, &publication->message);
+    } else if (topic->subscriptions.count > 0) {
+        (void)send_message(pubsub, pubsub->own, publication); /* its `out` is never full */
+    }
     for (size_t i = 0; i < topic->interests.count; i++) {
         struct interest *interest = &topic->interests.at[i];
         /* one notice is enough until the topic's subscribers change, which makes a new interest */
@@ -173,14 +197,41 @@ static void publish_through(struct pubsub *pubsub, struct topic *topic, void *ct
     }
 }
 
+static inline uint64_t publish(struct pubsub *pubsub, struct publication *one)
+{
+    pubsub->sent++;
+    topics_match(pubsub, one->kind, one->message.channel, publish_through, one);
+    if (one->loops_back) order_loop_back(pubsub);
+    return one->count;
+}
+
 uint64_t pubsub_publish(
     struct pubsub *pubsub, enum topic_kind kind, struct bytes channel, struct bytes payload)
 {
-    struct publication publication = {
-        .kind = kind, .message = {.channel = channel, .payload = payload}};
+    struct publication publication = {.kind = kind,
+        .message = {.channel = channel, .payload = payload},
+        .loops_back = pubsub->own != NULL && pubsub->own->behind};
     pubsub->stats.published++;
-    topics_match(pubsub, kind, channel, publish_through, &publication);
-    return publication.count;
+    return publish(pubsub, &publication);
+}
+
+void pubsub_publish_at(struct pubsub *pubsub, enum order_role role, struct pubsub_position position,
+    const struct pubsub_message *message)
+{
+    ASSERT(role < ORDER_PASSED && position.range != 0);
+    if (!order_open(pubsub)) {
+        topics_report_gap(pubsub);
+        return;
+    }
+    struct ordered_record record = {.role = role, .position = position, .message = *message};
+    struct publication publication = {
+        .kind = message->kind, .message = *message, .ordered = &record, .loops_back = true};
+    pubsub->stats.published += role != ORDER_COPY;
+    (void)publish(pubsub, &publication);
+    if (role != ORDER_COPY) return;
+    /* nodes without the copy wait for the original too: the leader may know of a new subscriber there */
+    pubsub->is_unmarked = true;
+    order_tell(pubsub, ORDER_AFTER, position, true);
 }
 
 static void add_count(struct pubsub *pubsub, struct topic *topic, void *ctx)
@@ -242,7 +293,9 @@ static const char *check_link(const struct pubsub *pubsub, const struct link *li
     if (link->taken > link->received) return "a link has confirmed more than it has received";
     if (link->confirmed > link->marked || link->marked > pubsub->changes)
         return "a peer has confirmed changes that it was not sent";
-    if (!link->open && (queued > 0 || link->received > 0)) return "a closed link has bytes";
+    if (!link->open && link != pubsub->own && (queued > 0 || link->received > 0))
+        return "a closed link has bytes";
+    if (link->stalled_ns != 0 && !link->behind) return "a link is stalled, but has no record";
     return NULL;
 }
 

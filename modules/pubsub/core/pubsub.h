@@ -2,6 +2,7 @@
 #define MODULES_PUBSUB_CORE_PUBSUB_H
 
 #include "base/bytes.h"
+#include "base/codec.h"
 #include "base/list.h"
 #include "base/registry.h"
 
@@ -10,7 +11,8 @@
  * Each node sends all others its number of subscribers for each topic. So it can count those of the whole cluster
  * without an RPC, and sends a message only to nodes that want it. A subscriber gets a message at most once, and
  * messages that were published on one node in their order. If a message that was counted for a subscriber has to
- * be dropped, that subscriber is told so, unless the publisher's node dies first.
+ * be dropped, that subscriber is told so, unless the publisher's node dies first. Messages with a position are
+ * delivered in the order of their positions, whichever nodes publish them.
  *
  * docs/PUBSUB.md has the guarantees; docs/formats/wire.md the bytes. */
 
@@ -95,6 +97,42 @@ bool pubsub_is_ready(struct pubsub *pubsub);
 uint64_t pubsub_publish(
     struct pubsub *pubsub, enum topic_kind kind, struct bytes channel, struct bytes payload);
 uint64_t pubsub_audience(struct pubsub *pubsub, enum topic_kind kind, struct bytes channel);
+/* Returns whether the other nodes have all messages for them, except nodes that are unreachable or silent. */
+bool pubsub_is_flushed(const struct pubsub *pubsub);
+
+/* ---- the order between nodes (modules/pubsub/core/order.c) ---- */
+
+/* A place among the messages of a range's commits: `node` is the leader, and `epoch` its term. With range 0 it is a
+ * place among all that `node` publishes, and `epoch` is its start. Counts begin at 1, and may have holes. */
+struct pubsub_position {
+    uint16_t range, node;
+    uint64_t epoch, count;
+};
+#define PUBSUB_TERM_END UINT64_MAX /* the count that follows all messages of a term */
+enum { PUBSUB_POSITION_SIZE = 20 };
+void pubsub_put_position(struct buffer *out, struct pubsub_position position);
+struct pubsub_position pubsub_get_position(struct codec_reader *reader);
+
+/* These numbers are on the wire. */
+enum order_role {
+    ORDER_ONLY, /* a leader's message that has no copy */
+    ORDER_ORIGINAL, /* a leader's message for a forwarded command */
+    ORDER_COPY, /* the same message from the client's node; delivered only if the original is lost */
+    ORDER_PASSED, /* no message: pubsub_pass() */
+    ORDER_AFTER, /* no message: pubsub_await() */
+    ORDER_SKIPPED, /* the same, for originals from before the leader knew the receiver's topics */
+};
+
+/* As pubsub_publish(), at a position of a range. A leader publishes in the order of the positions. */
+void pubsub_publish_at(struct pubsub *pubsub, enum order_role role, struct pubsub_position position,
+    const struct pubsub_message *message);
+/* The leader has published all up to this position. Call it after originals, and at the end of a term. */
+void pubsub_pass(struct pubsub *pubsub, struct pubsub_position position);
+/* Returns a position behind all that this node has published; its count is 0 if there was nothing. */
+struct pubsub_position pubsub_mark(struct pubsub *pubsub);
+/* What this node publishes from now on is delivered after that position. With `node` 0, no node will pass the position,
+ * and only copies are waited for. */
+void pubsub_await(struct pubsub *pubsub, struct pubsub_position position);
 
 /* ---- counts: on all reachable nodes, or only `here` ---- */
 

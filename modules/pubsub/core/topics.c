@@ -174,6 +174,27 @@ void topic_report_gap(struct pubsub *pubsub, const struct topic *topic)
         pubsub->config.on_gap(pubsub->config.ctx, subscription->subscriber);
 }
 
+void topics_report_gap(struct pubsub *pubsub)
+{
+    for (int kind = 0; kind < TOPIC_KINDS; kind++) {
+        LIST_EACH (&pubsub->topics[kind], struct topic, of_kind, topic)
+            topic_report_gap(pubsub, topic);
+    }
+}
+
+static void report_late(struct pubsub *pubsub, struct topic *topic, void *message)
+{
+    (void)message;
+    topic_report_gap(pubsub, topic);
+}
+
+void topics_deliver(struct pubsub *pubsub, const struct pubsub_message *message, bool is_late)
+{
+    struct pubsub_message delivered = *message;
+    topics_match(
+        pubsub, message->kind, message->channel, is_late ? report_late : topic_deliver, &delivered);
+}
+
 void topic_deliver(struct pubsub *pubsub, struct topic *topic, void *message)
 {
     enum { EACH_BYTES = 32 }; /* as much work as to copy so many */

@@ -382,3 +382,120 @@ Test(pubsub, packets_that_are_cut_short_do_no_harm)
     turns(500);
     cr_assert_eq(pubsub_stats(one->pubsub).delivered, two->published);
 }
+
+/* ---- the order between nodes: the messages of one range count as those of publisher 0 ---- */
+
+static struct pubsub_position position_of(
+    const struct member *leader, uint64_t term, uint64_t count)
+{
+    return (struct pubsub_position){
+        .range = 1, .node = leader->number, .epoch = term, .count = count};
+}
+
+static void publish_at(struct member *member, enum order_role role, struct pubsub_position position)
+{
+    uint8_t payload[MESSAGE_SIZE] = {0};
+    store_u64(payload + 1, position.count);
+    struct pubsub_message message = {
+        .kind = TOPIC_CHANNEL, .channel = NAME("news"), .payload = bytes_of(payload, MESSAGE_SIZE)};
+    pubsub_publish_at(member->pubsub, role, position, &message);
+    if (role == ORDER_ORIGINAL) pubsub_pass(member->pubsub, position);
+}
+
+static void publish_plain(struct member *member, uint64_t count)
+{
+    uint8_t payload[MESSAGE_SIZE] = {0};
+    store_u64(payload + 1, count);
+    (void)pubsub_publish(
+        member->pubsub, TOPIC_CHANNEL, NAME("news"), bytes_of(payload, MESSAGE_SIZE));
+}
+
+/* Node one leads in term 1, and all nodes have its first message. */
+static void begin_first_term(void)
+{
+    for (uint16_t number = 1; number <= NODES; number++)
+        subscribe(&world.members[number], TOPIC_CHANNEL, "news");
+    publish_at(one, ORDER_ONLY, position_of(one, 1, 1));
+    turns(10);
+}
+
+Test(pubsub, a_client_s_messages_keep_their_order_while_the_lead_moves)
+{
+    enum { TERMS = 30, ROUNDS = 5 };
+    uint64_t count = 1;
+    begin_first_term();
+    world.lost = 5;
+    world.late = 70;
+    for (uint64_t term = 1; term <= TERMS; term++) {
+        struct member *leader = &world.members[1 + (term - 1) % NODES];
+        for (int i = 0; i < ROUNDS; i++) {
+            publish_plain(two, ++count);
+            struct pubsub_position mark = pubsub_mark(two->pubsub);
+            if (leader != two) pubsub_await(leader->pubsub, mark);
+            publish_at(leader, ORDER_ORIGINAL, position_of(leader, term, ++count));
+            publish_at(two, ORDER_COPY, position_of(leader, term, count));
+            turns(1);
+        }
+        pubsub_pass(leader->pubsub, position_of(leader, term, PUBSUB_TERM_END));
+    }
+    turns(3000);
+    for (uint16_t number = 1; number <= NODES; number++) {
+        cr_assert_eq(world.members[number].got[0], count);
+        cr_assert_eq(world.members[number].gaps, 0);
+    }
+}
+
+Test(pubsub, copies_replace_what_a_dead_leader_has_not_sent)
+{
+    begin_first_term();
+    one->cut = one->hangs = true;
+    publish_at(two, ORDER_ONLY, position_of(two, 2, 7));
+    turns(100);
+    publish_at(two, ORDER_COPY, position_of(one, 1, 6));
+    publish_at(two, ORDER_COPY, position_of(one, 1, 2));
+    publish_at(three, ORDER_COPY, position_of(one, 1, 3));
+    publish_plain(three, 4);
+    turns(100);
+    cr_assert_eq(two->got[0] + three->got[0], 2);
+    turns(100);
+    cr_assert(two->got[0] == 6 && three->got[0] == 6 && two->gaps + three->gaps == 0);
+
+    publish_at(three, ORDER_COPY, position_of(one, 1, 5));
+    turns(10);
+    cr_assert(two->got[0] == 6 && three->got[0] == 6 && two->gaps == 1 && three->gaps == 1);
+}
+
+Test(pubsub, a_message_of_an_old_leader_that_comes_too_late_is_reported_as_a_gap)
+{
+    begin_first_term();
+    one->hangs = true;
+    publish_at(one, ORDER_ORIGINAL, position_of(one, 1, 2));
+    publish_at(one, ORDER_ONLY, position_of(one, 1, 3));
+    publish_at(two, ORDER_COPY, position_of(one, 1, 2));
+    publish_at(two, ORDER_ONLY, position_of(two, 2, 4));
+    turns(2500);
+    cr_assert(three->got[0] == 3 && three->gaps == 0);
+    one->hangs = false;
+    turns(200);
+    cr_assert(three->got[0] == 3 && three->gaps == 1);
+    cr_assert(one->got[0] == 3 && one->gaps == 0); /* its term has not ended yet */
+    pubsub_pass(one->pubsub, position_of(one, 1, PUBSUB_TERM_END));
+    turns(1);
+    cr_assert_eq(one->got[0], 4);
+}
+
+Test(pubsub, a_plain_message_that_a_script_s_has_overtaken_is_reported_as_a_gap)
+{
+    begin_first_term();
+    two->cut = true;
+    publish_plain(two, 2);
+    pubsub_await(one->pubsub, pubsub_mark(two->pubsub));
+    publish_at(one, ORDER_ORIGINAL, position_of(one, 1, 3));
+    turns(500);
+    cr_assert(three->got[0] == 2 && three->gaps == 0);
+    two->cut = false;
+    publish_at(two, ORDER_COPY, position_of(one, 1, 3));
+    publish_plain(two, 4);
+    turns(200);
+    cr_assert(three->got[0] == 3 && three->gaps == 1);
+}
