@@ -209,9 +209,10 @@ enum { REGISTRY_TELL_WORDS(REGISTRY_ONE, REGISTRY_BLOCK) };
     ONE(FORWARD_WRITTEN, 30) /* searches the WAL for a write of a watched key */ \
     ONE(FORWARD_RECLAIM, 31) /* takes the ids of empty databases back */ \
     ONE(FORWARD_STATS, 32) /* envelope: u32 slow log threshold in us, then another body; exec/call/stats.h */ \
-    ONE(FORWARD_REPLICAS, 33) /* counts the replicas that have an entry, for WAIT */
+    ONE(FORWARD_REPLICAS, 33) /* counts the replicas that have an entry, for WAIT */ \
+    ONE(FORWARD_AFTER, 34) /* envelope: a text with the sender's pub/sub position, then another body */
 
-enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_REPLICAS };
+enum forward_kind { REGISTRY_REQUEST_KINDS(REGISTRY_ONE) FORWARD_KIND_LAST = FORWARD_AFTER };
 
 /* Notes for the client's node precede the RESP reply to a forwarded command, in this order. */
 #define REGISTRY_REPLY_NOTES(ONE) \

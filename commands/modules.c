@@ -63,6 +63,7 @@ void modules_register(void)
         .quota_note_garbage = quota_note_garbage,
         .quota_has_room = quota_has_room,
         .may_publish = messages_may_publish,
+        .put_mark = outbox_put_mark,
         .published = outbox_ran,
         .take_messages = outbox_take,
         .notify = outbox_notify,

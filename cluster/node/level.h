@@ -49,6 +49,7 @@ enum {
     LEVEL_RECLAIM = 8, /* empty databases give up their ids */
     LEVEL_FEED_VALUES = 8, /* the log has copies of the paged strings that changefeeds watch */
     LEVEL_MASTER = 8, /* all Sentinels name one master */
+    LEVEL_MESSAGE_ORDER = 8, /* a gathered bucket's leader publishes its messages in commit order */
 };
 
 /* Returns whether the cluster's continuous backup runs the program of 0.8.0, which cannot read paged strings. */

@@ -146,7 +146,7 @@ void receipt_write(struct node *node, struct node_execution *execution)
 
 void node_remember(struct node *node, struct node_execution *execution)
 {
-    if (execution->receipt.number != 0 && node_txn_effects(node) > 0)
+    if (execution->receipt.number != 0 && (node_txn_effects(node) > 0 || execution->publishes))
         receipt_write(node, execution);
     /* the commit makes two more copies of what was written */
     if (execution->may_free_body && execution->long_body != NULL)

@@ -52,6 +52,8 @@ struct node_execution {
     struct node_receipt receipt;
     bool resent; /* an earlier attempt may have been evaluated, without leaving a dedup record */
     bool remembered; /* set by the node: the dedup record is written */
+    bool publishes; /* set by the evaluation: it needs that record even without effects */
+    struct bytes mark; /* set by the evaluation: the content of a FORWARD_AFTER */
     bool may_stay; /* node_stay() may be called, unless `over` is set */
     bool over; /* the RPC was blocked and its wait has ended: give the empty reply */
     bool stays; /* set by the node: node_stay() was called */
@@ -153,7 +155,7 @@ enum err node_request_adopt(struct node *node, struct node_request *request, uin
 void node_request_cancel(struct node *node, struct node_request *request);
 /* Adds the RPC's dedup record to the transaction that has its effects. Call it last before the commit, when the reply
  * is complete. From then on any leader returns that reply for the same RPC, without evaluating it. Does nothing for an
- * RPC that is not `once`, or has no effects. */
+ * RPC that is not `once`, or has no effects and publishes nothing. */
 void node_remember(struct node *node, struct node_execution *execution);
 /* Evaluates again the RPCs that wait for this event, in order of arrival. */
 void node_wake(struct node *node, uint64_t awaits);

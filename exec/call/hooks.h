@@ -59,7 +59,9 @@ struct exec_hooks {
     bool (*quota_has_room)(struct op_host *host, uint16_t bucket, size_t bytes);
 
     /* Pub/sub. */
-    bool (*may_publish)(struct op_host *host);
+    bool (*may_publish)(const struct call *call);
+    /* Writes the FORWARD_AFTER that keeps an RPC's messages behind those that this node has published. */
+    void (*put_mark)(struct buffer *body, struct op_host *host);
     /* The call has added to op_host.outbox; its reply begins at `before`. */
     void (*published)(struct call *call, size_t before);
     /* Publishes the messages that a leader has put in front of a reply, and returns the reply. */

@@ -214,7 +214,7 @@ static struct plan check_order(const struct call *call, const struct needs *need
     bool overtakes = call->client->awaits_own && command_has(call->command, COMMAND_FOLLOWS);
     bool publishes = (needs->flags & (COMMAND_PUBLISHES | COMMAND_SCRIPT)) != 0;
     if (overtakes) return plan_wait(RETRY_ORDER);
-    return plan_wait_if(publishes && !exec_hooks.may_publish(call->host), RETRY_METADATA);
+    return plan_wait_if(publishes && !exec_hooks.may_publish(call), RETRY_METADATA);
 }
 
 /* The client's SELECT was refused. Or its bucket was dropped, whatever has its number now: what it writes there would

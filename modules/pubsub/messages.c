@@ -172,11 +172,14 @@ struct pubsub_stats messages_stats(const struct op_host *host)
     return stats;
 }
 
-bool messages_may_publish(struct op_host *host)
+bool messages_may_publish(const struct call *call)
 {
-    struct messages *messages = messages_of(host);
-    return messages == NULL ||
-        (messages->parcel_bytes <= PARCEL_BYTES_READY && pubsub_is_ready(messages->pubsub));
+    struct messages *messages = messages_of(call->host);
+    if (messages == NULL) return true;
+    if (messages->parcel_bytes > 0 &&
+        (messages->parcel_bytes > PARCEL_BYTES_READY || outbox_would_overtake(call)))
+        return false;
+    return pubsub_is_ready(messages->pubsub);
 }
 
 static void release(struct listener *listener)
@@ -192,6 +195,7 @@ static void messages_turn(struct op_host *host)
 {
     struct messages *messages = messages_of(host);
     if (messages == NULL) return;
+    if (messages->led.count > 0) outbox_end_terms(host);
     pubsub_turn(messages->pubsub);
     for (int i = 0; i < 2; i++)
         buffer_reset(&messages->encoded[i], ENCODED_KEEP);
@@ -217,6 +221,7 @@ static void messages_close(struct op_host *host)
     for (size_t i = 0; i < messages->parcels.count; i++)
         buffer_deinit(&RING_AT(&messages->parcels, i)->records);
     free(messages->parcels.at);
+    free(messages->led.at);
     buffer_deinit(&messages->encoded[0]);
     buffer_deinit(&messages->encoded[1]);
     buffer_deinit(&messages->channel);
@@ -483,6 +488,11 @@ static void on_ending(struct op_host *host)
     if (messages_of(host) != NULL) pubsub_flush(messages_of(host)->pubsub);
 }
 
+static bool has_spread(const struct op_host *host)
+{
+    return messages_of(host) == NULL || pubsub_is_flushed(messages_of(host)->pubsub);
+}
+
 static void on_message(struct op_host *host, uint16_t from, struct bytes message)
 {
     if (op_messages(host) != NULL) pubsub_told(messages_of(host)->pubsub, from, message);
@@ -497,6 +507,7 @@ struct module pubsub_module = {.turn = messages_turn,
     .tickets = outbox_tickets,
     .ending = on_ending,
     .close = messages_close,
+    .has_spread = has_spread,
     .message = on_message,
     .message_first = PUBSUB_WORD,
     .message_last = PUBSUB_WORD,

@@ -13,6 +13,17 @@ struct parcel {
     struct buffer records; /* empty: it is gone */
     ticket_t ticket;
     uint64_t after; /* the number of its client's parcel before it; 0: none */
+    /* Only for a commit in a gathered bucket: */
+    struct pubsub_position position; /* of the first byte of `records`; range 0: there is none */
+    uint64_t after_in_range; /* the number of the range's parcel before it */
+    bool has_copies; /* the client's node gets the messages too, with the reply */
+    struct pubsub_position mark; /* of that node, when it sent the command; count 0: none */
+};
+
+/* A range for which this node has staged messages in its present term. */
+struct led_range {
+    uint16_t range;
+    uint64_t term, last_parcel;
 };
 
 /* Of one node: messages_of(). */
@@ -31,6 +42,11 @@ struct messages {
     bool follows; /* what is staged ends with the open transaction, of this client and range: */
     struct op_client *publisher; /* NULL: no client of this node */
     uint16_t range;
+    uint16_t gathered_range; /* in whose commit order it is published; 0: none */
+    bool has_copies;
+    struct pubsub_position mark;
+    uint64_t staged; /* bytes of all parcels with a position */
+    ARRAY(struct led_range) led;
     RING(struct parcel) parcels;
     uint64_t parcels_gone; /* from the front of the ring */
     size_t parcel_bytes;
@@ -51,7 +67,7 @@ static inline struct messages *messages_of(const struct op_host *host)
 }
 struct pubsub_stats messages_stats(const struct op_host *host);
 /* False: a command that may publish has to wait. */
-bool messages_may_publish(struct op_host *host);
+bool messages_may_publish(const struct call *call);
 
 /* ---- subscribers: clients that take pushes ---- */
 
@@ -121,5 +137,11 @@ void outbox_ran(struct call *call, size_t before);
 struct bytes outbox_take(struct op_client *client, struct bytes written);
 /* Call this when a ticket has completed or failed. */
 void outbox_tickets(struct op_host *host);
+/* Tells the other nodes which of this node's terms have ended. */
+void outbox_end_terms(struct op_host *host);
+/* Returns whether a command of the call would go to another leader while earlier messages of its client wait here. */
+bool outbox_would_overtake(const struct call *call);
+/* Writes the FORWARD_AFTER in front of an RPC that may publish. */
+void outbox_put_mark(struct buffer *body, struct op_host *host);
 
 #endif

@@ -1,28 +1,34 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/node/level.h"
+#include "cluster/node/membership.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/part_store.h"
 #include "modules/pubsub/messages.h"
 
-/* What a transaction says leaves when it is committed, and not otherwise.
+/* A transaction's messages leave when it is committed, and not otherwise.
  *
  * Messages of PUBLISH and keyspace events are staged in op_host.outbox. A command that fails takes its own back. When
  * the transaction commits they become a parcel, which is published when its ticket is done and its client's earlier
- * parcels have left. Tickets of one range are done in order, so the events of a key are in the order of its changes.
+ * parcels have left.
  *
- * Messages of another node's client go back to that node in front of the command's answer, and are published there:
+ * Messages of another node's client go back to that node in front of the command's reply, so the dedup record has them:
  *
- *   u8 '@' | text records | answer
+ *   u8 '@' | text records | reply
  *
- * So they are in order with all else that this client publishes. And they are remembered with the reply: if the leader
- * dies when the transaction is committed, they come from the next one, once.
+ * In a spread bucket only the client's node publishes them. A pipeline runs in many ranges at once there, so the
+ * client's order and the order of the commits may contradict each other.
+ *
+ * In a gathered bucket the leader publishes all parcels of the range in the order of their commits. A message's
+ * position counts the bytes staged before it. The client's node publishes only a copy: modules/pubsub/core/order.c.
  *
  * A record is: u8 enum topic_kind, or EVENT | u16 bucket | text channel, or key | text payload, or event
  *
- * A FLUSH record is a line for the log, with the client's address as its name. */
+ * A FLUSH record is a line for the log, with the client's address as its name. A COPY record has the position of the
+ * next record as its name, and that range as its bucket. A TERM_END record is the last parcel of a leader's term. */
 
-enum { EVENT = TOPIC_KINDS, FLUSH };
+enum { EVENT = TOPIC_KINDS, FLUSH, COPY, TERM_END };
 enum { STAGED_LEAST = 32 << 20, OUTBOX_KEEP = 16 << 10 };
 
 struct record {
@@ -55,37 +61,79 @@ static bool next_record(struct codec_reader *reader, struct record *record_out)
 
 /* ---- publishing ---- */
 
-static void publish_to(struct messages *messages, const char *space, const char *bucket,
-    struct bytes name, struct bytes payload)
+/* A position of range 0 makes a plain message. */
+static void publish(struct messages *messages, enum order_role role,
+    struct pubsub_position position, const struct pubsub_message *message)
+{
+    if (position.range != 0) {
+        pubsub_publish_at(messages->pubsub, role, position, message);
+    } else {
+        (void)pubsub_publish(messages->pubsub, message->kind, message->channel, message->payload);
+    }
+}
+
+static void publish_to(struct messages *messages, struct pubsub_position position,
+    const char *space, const char *bucket, struct bytes name, struct bytes payload)
 {
     struct buffer *channel = &messages->channel;
     char front[16 + NODE_BUCKET_NAME_MAX];
     int size = snprintf(front, sizeof front, "__%s@%s__:", space, bucket);
     buffer_reset(channel, OUTBOX_KEEP);
-    if (buffer_append(channel, front, (size_t)size) == OK &&
-        buffer_append(channel, name.at, name.size) == OK)
-        (void)pubsub_publish(messages->pubsub, TOPIC_CHANNEL, buffer_view(channel), payload);
+    if (buffer_append(channel, front, (size_t)size) != OK ||
+        buffer_append(channel, name.at, name.size) != OK)
+        return;
+    struct pubsub_message message = {
+        .kind = TOPIC_CHANNEL, .channel = buffer_view(channel), .payload = payload};
+    publish(messages, ORDER_ONLY, position, &message);
 }
 
-static void publish_event(struct op_host *host, const struct record *event)
+static void publish_event(
+    struct op_host *host, struct pubsub_position position, const struct record *event)
 {
     const char *bucket = node_bucket_name(host->node, event->bucket);
     if (bucket == NULL) return;
     if ((host->notifies & NOTIFY_KEYSPACE) != 0)
-        publish_to(messages_of(host), "keyspace", bucket, event->name, event->text);
+        publish_to(messages_of(host), position, "keyspace", bucket, event->name, event->text);
+    position.count++;
     if ((host->notifies & NOTIFY_KEYEVENT) != 0)
-        publish_to(messages_of(host), "keyevent", bucket, event->text, event->name);
+        publish_to(messages_of(host), position, "keyevent", bucket, event->text, event->name);
 }
 
-static void publish_records(struct op_host *host, struct bytes records)
+static void publish_records(struct op_host *host, const struct parcel *parcel, struct bytes records)
 {
+    struct messages *messages = messages_of(host);
     struct codec_reader reader = {.rest = records};
+    struct pubsub_position position = parcel->position;
+    enum order_role role = parcel->has_copies ? ORDER_ORIGINAL : ORDER_ONLY;
+    if (parcel->mark.count != 0) pubsub_await(messages->pubsub, parcel->mark);
     for (struct record record; next_record(&reader, &record);) {
-        if (record.what == EVENT) publish_event(host, &record);
+        if (record.what == EVENT) publish_event(host, position, &record);
         if (record.what == FLUSH) flush_log(host->node, record.bucket, record.name, true);
-        if (record.what == TOPIC_CHANNEL || record.what == TOPIC_SHARD)
-            (void)pubsub_publish(messages_of(host)->pubsub, record.what, record.name, record.text);
+        if (record.what == TOPIC_CHANNEL || record.what == TOPIC_SHARD) {
+            struct pubsub_message message = {
+                .kind = record.what, .channel = record.name, .payload = record.text};
+            publish(messages, role, position, &message);
+        }
+        position.count += record_size(&record);
+        if (record.what == COPY) {
+            position = pubsub_get_position(&(struct codec_reader){.rest = record.name});
+            role = ORDER_COPY;
+        } else if (record.what == TERM_END && parcel->position.range != 0) {
+            position.count = PUBSUB_TERM_END;
+            pubsub_pass(messages->pubsub, position);
+        }
     }
+    position.count--;
+    if (parcel->has_copies) pubsub_pass(messages->pubsub, position);
+}
+
+/* The transaction may be committed all the same. Then its RPC is resent, and the copies are the only messages. */
+static void leave_to_copies(struct messages *messages, const struct parcel *parcel)
+{
+    struct pubsub_position last = parcel->position;
+    last.node = 0;
+    last.count += parcel->records.size - 1;
+    pubsub_await(messages->pubsub, last);
 }
 
 /* ---- parcels: numbered from 1 ---- */
@@ -109,8 +157,9 @@ void outbox_tickets(struct op_host *host)
         struct parcel *parcel = RING_AT(&messages->parcels, i);
         if (parcel->records.size == 0 || is_waiting(messages, parcel->after)) continue;
         enum ticket_state state = state_of(host, parcel->ticket);
-        if (state == TICKET_WAITING) continue;
-        if (state == TICKET_DONE) publish_records(host, buffer_view(&parcel->records));
+        if (state == TICKET_WAITING || is_waiting(messages, parcel->after_in_range)) continue;
+        if (state == TICKET_DONE) publish_records(host, parcel, buffer_view(&parcel->records));
+        if (state != TICKET_DONE && parcel->has_copies) leave_to_copies(messages, parcel);
         messages->parcel_bytes -= parcel->records.size;
         buffer_deinit(&parcel->records);
     }
@@ -120,24 +169,113 @@ void outbox_tickets(struct op_host *host)
     }
 }
 
-/* `client`: whose order they are to keep; may be NULL. Without memory they are lost. */
-static void post(
-    struct op_host *host, struct op_client *client, ticket_t ticket, struct bytes records)
+/* `client`: whose order they are to keep; may be NULL. Returns the parcel's number, or 0 if it needs none. Without
+ * memory the records are lost. */
+static uint64_t post(
+    struct op_host *host, struct op_client *client, struct parcel parcel, struct bytes records)
 {
     struct messages *messages = messages_of(host);
-    struct parcel parcel = {.ticket = ticket, .after = client == NULL ? 0 : client->last_parcel};
-    if (records.size == 0) return;
-    if (ticket == 0 && !is_waiting(messages, parcel.after)) {
-        publish_records(host, records);
-        return;
+    parcel.after = client == NULL ? 0 : client->last_parcel;
+    if (records.size == 0) return 0;
+    if (parcel.ticket == 0 && !is_waiting(messages, parcel.after) &&
+        !is_waiting(messages, parcel.after_in_range)) {
+        publish_records(host, &parcel, records);
+        return 0;
     }
     if (!RING_ROOM(&messages->parcels, 1) ||
         buffer_append(&parcel.records, records.at, records.size) != OK)
-        return;
+        return parcel.after_in_range;
     *RING_AT(&messages->parcels, messages->parcels.count++) = parcel;
     messages->parcel_bytes += records.size;
-    if (client != NULL) client->last_parcel = messages->parcels_gone + messages->parcels.count;
-    if (state_of(host, ticket) != TICKET_WAITING) outbox_tickets(host);
+    uint64_t number = messages->parcels_gone + messages->parcels.count;
+    if (client != NULL) client->last_parcel = number;
+    if (parcel.ticket != 0 && state_of(host, parcel.ticket) != TICKET_WAITING) outbox_tickets(host);
+    return number;
+}
+
+/* ---- the order of a range's commits ---- */
+
+/* The position of the first byte that is staged now. */
+static struct pubsub_position next_position(const struct op_host *host, uint16_t range)
+{
+    return (struct pubsub_position){.range = range,
+        .node = node_number(host->node),
+        .epoch = node_term(host->node, range),
+        .count = messages_of(host)->staged + 1};
+}
+
+void outbox_end_terms(struct op_host *host)
+{
+    struct messages *messages = messages_of(host);
+    for (size_t i = messages->led.count; i-- > 0;) {
+        struct led_range *led = &messages->led.at[i];
+        if (node_term(host->node, led->range) == led->term) continue;
+        struct buffer records = BUFFER_ON_STACK(16);
+        struct parcel parcel = {
+            .position = next_position(host, led->range), .after_in_range = led->last_parcel};
+        parcel.position.epoch = led->term;
+        put_record(&records, &(struct record){.what = TERM_END});
+        (void)post(host, NULL, parcel, buffer_view(&records));
+        *led = messages->led.at[--messages->led.count];
+    }
+}
+
+/* NULL: this node has staged nothing for the range in its present term. */
+static struct led_range *find_led(const struct messages *messages, uint16_t range)
+{
+    for (size_t i = 0; i < messages->led.count; i++) {
+        if (messages->led.at[i].range == range) return &messages->led.at[i];
+    }
+    return NULL;
+}
+
+/* Posts what is staged behind the earlier commits of its range. */
+static void post_in_order(struct op_host *host, struct op_client *client, ticket_t ticket)
+{
+    struct messages *messages = messages_of(host);
+    struct pubsub_position position = next_position(host, messages->gathered_range);
+    outbox_end_terms(host);
+    struct led_range *led = find_led(messages, position.range);
+    if (led == NULL) {
+        led = ARRAY_ADD(&messages->led);
+        if (led == NULL) return;
+        *led = (struct led_range){.range = position.range, .term = position.epoch};
+    }
+    struct parcel parcel = {.ticket = ticket,
+        .position = position,
+        .after_in_range = led->last_parcel,
+        .has_copies = messages->has_copies,
+        .mark = messages->mark};
+    messages->staged += host->outbox.size;
+    led->last_parcel = post(host, client, parcel, buffer_view(&host->outbox));
+}
+
+/* If the bucket is gathered, what the open transaction stages gets a position in its range. */
+static bool note_gathered(struct op_host *host, uint16_t bucket)
+{
+    uint16_t range = node_bucket_range(host->node, bucket);
+    if (range == 0 || !messages_of(host)->follows || !node_serves(host->node, range) ||
+        node_level(host->node) < LEVEL_MESSAGE_ORDER)
+        return false;
+    messages_of(host)->gathered_range = range;
+    return true;
+}
+
+bool outbox_would_overtake(const struct call *call)
+{
+    if (!is_waiting(messages_of(call->host), call->client->last_parcel)) return false;
+    uint16_t range = node_bucket_range(call->node, call->bucket);
+    return range != 0 && !node_serves(call->node, range);
+}
+
+void outbox_put_mark(struct buffer *body, struct op_host *host)
+{
+    if (messages_of(host) == NULL || node_level(host->node) < LEVEL_MESSAGE_ORDER) return;
+    struct pubsub_position mark = pubsub_mark(messages_of(host)->pubsub);
+    if (mark.count == 0) return;
+    forward_put_head(body, FORWARD_AFTER);
+    codec_put_u32(body, PUBSUB_POSITION_SIZE);
+    pubsub_put_position(body, mark);
 }
 
 struct bytes outbox_take(struct op_client *client, struct bytes written)
@@ -145,7 +283,16 @@ struct bytes outbox_take(struct op_client *client, struct bytes written)
     if (written.size == 0 || written.at[0] != NOTE_MESSAGES) return written;
     struct codec_reader reader = {.rest = bytes_skip(written, 1)};
     struct bytes records = codec_get_text(&reader);
-    if (op_messages(client->host) != NULL) post(client->host, client, 0, records);
+    struct messages *messages = op_messages(client->host);
+    struct record first;
+    struct parcel parcel = {0};
+    if (messages == NULL) return reader.rest;
+    /* if this node is the leader, the originals may still wait for an earlier read, and the copies must follow them */
+    if (next_record(&(struct codec_reader){.rest = records}, &first) && first.what == COPY) {
+        const struct led_range *led = find_led(messages, first.bucket);
+        if (led != NULL) parcel.after_in_range = led->last_parcel;
+    }
+    (void)post(client->host, client, parcel, records);
     return reader.rest;
 }
 
@@ -156,14 +303,21 @@ static void on_end(void *ctx, bool committed, ticket_t ticket)
     struct op_host *host = ctx;
     struct messages *messages = messages_of(host);
     struct op_client *client = messages->publisher;
+    bool publishes = committed && host->outbox.size > 0;
     /* it has changed nothing, but may tell of what it has read */
-    if (committed && ticket == 0 && client != NULL && host->outbox.size > 0) {
+    if (publishes && ticket == 0 && (client != NULL || messages->has_copies)) {
         struct call reader = {.node = host->node, .range = messages->range};
         ticket = call_read_ticket(&reader, NODE_PENDING);
     }
-    if (committed) post(host, client, ticket, buffer_view(&host->outbox));
+    if (publishes && messages->gathered_range != 0) {
+        post_in_order(host, client, ticket);
+    } else if (publishes) {
+        (void)post(host, client, (struct parcel){.ticket = ticket}, buffer_view(&host->outbox));
+    }
     buffer_reset(&host->outbox, OUTBOX_KEEP);
-    messages->follows = false;
+    messages->follows = messages->has_copies = false;
+    messages->gathered_range = 0;
+    messages->mark.count = 0;
     messages->publisher = NULL;
 }
 
@@ -214,28 +368,45 @@ void outbox_note_flush(struct call *call, uint16_t bucket)
     if (op_messages(host) != NULL) (void)stage(host, host->outbox.size, &record);
 }
 
-/* Moves the call's messages in front of its answer. Its events stay. */
-static void send_back(struct call *call, size_t before)
+/* Says that the next record is a copy of the one that is staged at `place`. */
+static void put_copy_record(struct buffer *out, const struct op_host *host, size_t place)
 {
+    struct buffer name = BUFFER_ON_STACK(PUBSUB_POSITION_SIZE);
+    struct pubsub_position position = next_position(host, messages_of(host)->gathered_range);
+    position.count += place;
+    pubsub_put_position(&name, position);
+    put_record(
+        out, &(struct record){.what = COPY, .bucket = position.range, .name = buffer_view(&name)});
+}
+
+/* Puts the call's messages in front of its answer. Its events stay staged, and so do its messages if it `is_ordered`.
+ * Returns whether any of those did. */
+static bool send_back(struct call *call, size_t before, bool is_ordered)
+{
+    bool has_copies = false;
     struct buffer *outbox = &call->host->outbox, front = {0};
     struct codec_reader reader = {.rest = bytes_skip(buffer_view(outbox), call->outbox_before)};
     outbox->size = call->outbox_before;
     const uint8_t *at = reader.rest.at;
     for (struct record record; next_record(&reader, &record); at = reader.rest.at) {
-        if (record.what == EVENT) {
-            memmove(outbox->at + outbox->size, at, record_size(&record));
-            outbox->size += record_size(&record);
-            continue;
+        bool is_copied = is_ordered && record.what < EVENT;
+        if (record.what != EVENT) {
+            if (front.size == 0)
+                (void)!buffer_append(&front, (uint8_t[5]){NOTE_MESSAGES}, 5); /* failed */
+            if (is_copied) put_copy_record(&front, call->host, outbox->size);
+            put_record(&front, &record);
         }
-        if (front.size == 0)
-            (void)!buffer_append(&front, (uint8_t[5]){NOTE_MESSAGES}, 5); /* failed */
-        put_record(&front, &record);
+        has_copies |= is_copied;
+        if (record.what != EVENT && !is_copied) continue;
+        memmove(outbox->at + outbox->size, at, record_size(&record));
+        outbox->size += record_size(&record);
     }
     if (front.size > 0 && !front.failed) store_u32(front.at + 1, (uint32_t)(front.size - 5));
     if (front.failed ||
         (front.size > 0 && !answer_insert(&call->answer, before, buffer_view(&front))))
         call->answer.out->failed = true;
     buffer_deinit(&front);
+    return has_copies;
 }
 
 void outbox_ran(struct call *call, size_t before)
@@ -248,13 +419,23 @@ void outbox_ran(struct call *call, size_t before)
         return;
     }
     if (host->depth > 0) return;
-    if (client == NULL) send_back(call, before);
+    /* a transaction may have selected another bucket */
+    bool is_ordered = call->range != 0 && call->place == 0 &&
+        (client != NULL || call->execution != NULL) &&
+        (note_gathered(host, call->bucket) ||
+            (client != NULL && note_gathered(host, client->bucket)));
+    if (client == NULL && send_back(call, before, is_ordered)) {
+        struct node_execution *execution = call->execution;
+        messages->has_copies = execution->publishes = true;
+        if (execution->origin != 0)
+            messages->mark = pubsub_get_position(&(struct codec_reader){.rest = execution->mark});
+    }
     if (messages->follows) {
         messages->publisher = client;
         messages->range = call->range;
         return;
     }
-    post(host, client, 0, buffer_view(&host->outbox));
+    (void)post(host, client, (struct parcel){0}, buffer_view(&host->outbox));
     buffer_reset(&host->outbox, OUTBOX_KEEP);
 }
 
@@ -272,6 +453,7 @@ static void stage_event(
     (void)stage(host, place,
         &(struct record){
             .what = EVENT, .bucket = bucket, .name = key, .text = bytes_of_text(event)});
+    if (!node_alone(host->node)) (void)note_gathered(host, bucket);
 }
 
 void outbox_notify(
