@@ -90,6 +90,7 @@ static bool may_be_forwarded(const struct call *call)
 {
     const struct command *command = call->command;
     if (command_has(command, COMMAND_EXEC)) return call->client->multi.is_open && !call->in_exec;
+    if (command_has(command, COMMAND_PUBLISHES) && call->client->multi.is_open) return true;
     if (command_has(command, COMMAND_KEYSPACE))
         return call->in_exec || (command->hooks != NULL && command->hooks->route != NULL);
     return command_has(command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_CATALOG) &&

@@ -285,6 +285,11 @@ static struct plan run_transaction(struct context *context)
     if (plan.action != PLAN_RUN) return plan;
     if (may_wait_for_disk(context) && prefetch_must_wait(&exec)) return plan_wait(RETRY_DISK);
     bool writes = transaction_has(&context->client, COMMAND_WRITE);
+    if (!writes && transaction_has(&context->client, COMMAND_PUBLISHES)) {
+        /* it writes a receipt, so that it publishes once */
+        if (node_admit_removal(exec.node, 0) != OK) return plan_wait(RETRY_TIME);
+        writes = true;
+    }
     struct queued_command *queue = transaction_take_queue(&context->client);
     node_txn_begin(exec.node);
     if (exec.place == 0) node_txn_allow_large(exec.node);
@@ -584,6 +589,10 @@ static bool refuse_request(
             (void)codec_get_text(&reader);
         kind = forward_get_head(&reader);
     }
+    if (kind == FORWARD_AFTER) {
+        (void)codec_get_text(&reader);
+        kind = forward_get_head(&reader);
+    }
     if (kind == FORWARD_SIGNED) {
         (void)codec_get_u64(&reader);
         kind = forward_get_head(&reader);
@@ -671,6 +680,10 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
         enum err err = exec_hooks.get_user(&context.reader, &context.client, address);
         if (err != OK) return err != ERR_NOMEM && execution_malformed(execution);
         kind = end_envelope(&context);
+    }
+    if (kind == FORWARD_AFTER) {
+        execution->mark = codec_get_text(&context.reader);
+        kind = forward_get_head(&context.reader);
     }
     if (kind == FORWARD_SIGNED) {
         context.client.author = codec_get_u64(&context.reader);

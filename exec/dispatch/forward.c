@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/progress.h"
+#include "cluster/node/level.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 #include "exec/call/slices.h"
@@ -19,6 +20,7 @@ struct forwarded {
     enum forward_kind kind;
     size_t kind_at; /* in the body: a signature may be before it */
     bool writes;
+    bool publishes; /* EXEC: the leader runs its PUBLISH commands too */
     uint16_t vertex; /* FORWARD_NEW_KEY: where it is sent if the key is not new */
     uint32_t generation; /* of the numbers of buckets in the body */
     uint64_t epoch; /* that was given for the client */
@@ -76,14 +78,22 @@ static bool has_keys(const struct queued_command *queued)
         queued->command, COMMAND_KEYS | COMMAND_WRAPS | COMMAND_KEYSPACE | COMMAND_CATALOG);
 }
 
-/* The replies of the commands with keys came from elsewhere; the others are answered here, in their places. */
-static void merge_exec(struct op_client *client, struct answer *answer, struct codec_reader *reader)
+static bool is_sent(const struct forwarded *forwarded, const struct queued_command *queued)
 {
+    return has_keys(queued) ||
+        (forwarded->publishes && command_has(queued->command, COMMAND_PUBLISHES));
+}
+
+/* The replies of the commands with keys came from elsewhere; the others are answered here, in their places. */
+static void merge_exec(
+    const struct forwarded *forwarded, struct answer *answer, struct codec_reader *reader)
+{
+    struct op_client *client = forwarded->waiter.client;
     ASSERT(client->multi.is_open && !client->multi.spoiled);
     answer_array(answer, client->multi.count);
     struct queued_command *queue = transaction_take_queue(client);
     for (const struct queued_command *queued = queue; queued != NULL; queued = queued->next) {
-        if (has_keys(queued)) {
+        if (is_sent(forwarded, queued)) {
             forward_take_answer(answer, client_unwrap(client, codec_get_text(reader)));
         } else {
             struct call call = client_call(client, queued->command, queued->argc, queued->argv);
@@ -95,14 +105,15 @@ static void merge_exec(struct op_client *client, struct answer *answer, struct c
     client->read_nothing = false; /* that is not said of a transaction */
 }
 
-static void take_exec(struct op_client *client, struct answer *answer, struct codec_reader *reader)
+static void take_exec(
+    const struct forwarded *forwarded, struct answer *answer, struct codec_reader *reader)
 {
     uint8_t result = codec_get_u8(reader);
     if (result == FORWARD_DONE) {
-        merge_exec(client, answer, reader);
+        merge_exec(forwarded, answer, reader);
         return;
     }
-    transaction_discard(client);
+    transaction_discard(forwarded->waiter.client);
     if (result == FORWARD_CHANGED) {
         answer_null_array(answer);
     } else {
@@ -147,7 +158,7 @@ static void on_reply(struct forwarded *forwarded, struct answer *answer, struct 
         break;
     }
     case FORWARD_EXEC:
-        take_exec(client, answer, &reader);
+        take_exec(forwarded, answer, &reader);
         break;
     case FORWARD_WATCH:
         take_watch(forwarded, answer, &reader);
@@ -428,6 +439,9 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
     forwarded->generation = node_bucket_generation(call->node);
     stats_ask(&forwarded->body, call->host);
     if (needs_user(call)) exec_hooks.put_user(&forwarded->body, call->client);
+    if (command_has(call->command, COMMAND_SCRIPT | COMMAND_WRAPS) ||
+        transaction_has(call->client, COMMAND_SCRIPT | COMMAND_PUBLISHES))
+        exec_hooks.put_mark(&forwarded->body, call->host);
     forward_put_signed(&forwarded->body, call->client->author, kind);
     forwarded->kind_at = forwarded->body.size - 1;
     return forwarded;
@@ -512,6 +526,24 @@ static void forward_command(struct call *call, uint16_t home)
     start(call, forwarded);
 }
 
+/* The leader runs PUBLISH too, in the bucket of the transaction's keys, so that messages get their place among the
+ * commits. False: there is no PUBLISH, or it runs here. */
+static bool find_publishing_bucket(const struct call *call, uint16_t *bucket_out)
+{
+    const struct op_client *client = call->client;
+    const struct queued_command *first = client->multi.first;
+    /* below LEVEL_PROGRAMS either PUBLISH fails anywhere, or this node is still replaying the member table */
+    uint16_t level = node_level(call->node);
+    if (!transaction_has(client, COMMAND_PUBLISHES) ||
+        (level >= LEVEL_PROGRAMS && level < LEVEL_MESSAGE_ORDER))
+        return false;
+    while (first != NULL && !command_is_of_keys(first->command))
+        first = first->next;
+    if (first == NULL && client->watched == NULL) return false;
+    *bucket_out = first != NULL ? first->bucket : client->watched->bucket;
+    return mode_of(call->node, *bucket_out)->id == BUCKET_LEADER;
+}
+
 static void forward_exec(struct call *call)
 {
     struct op_client *client = call->client;
@@ -522,17 +554,19 @@ static void forward_exec(struct call *call)
     if (forwarded == NULL) return;
     forwarded->kind = FORWARD_EXEC;
     struct buffer *body = &forwarded->body;
-    forwarded->writes = transaction_has(client, COMMAND_WRITE);
+    uint16_t bucket = 0;
+    forwarded->publishes = find_publishing_bucket(call, &bucket);
+    forwarded->writes = forwarded->publishes || transaction_has(client, COMMAND_WRITE);
     codec_put_u8(body, (uint8_t)client->dialect);
     put_versions(body, client);
     uint32_t count = 0;
     QUEUE_EACH (client, queued)
-        count += has_keys(queued);
+        count += is_sent(forwarded, queued);
     codec_put_u32(body, count);
     QUEUE_EACH (client, queued) {
-        if (!has_keys(queued)) continue;
+        if (!is_sent(forwarded, queued)) continue;
         progress_count(count--);
-        codec_put_u16(body, queued->bucket | forward_flags(call));
+        codec_put_u16(body, (has_keys(queued) ? queued->bucket : bucket) | forward_flags(call));
         put_command(body, call->epoch, queued->command, queued->argc, queued->argv);
     }
     start(call, forwarded);
