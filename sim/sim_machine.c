@@ -7,6 +7,7 @@
 #include "exec/call/busy.h"
 #include "exec/dispatch/execute.h"
 #include "modules/acl/users.h"
+#include "modules/pubsub/messages.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_door.h"
 
@@ -530,6 +531,7 @@ static void stop_turn(struct machine *machine)
     struct sim_cluster *cluster = machine->cluster;
     bool patience = cluster->now_ns < machine->stop_by_ns;
     if (!has_handed_over(machine) && patience) return;
+    if (!pubsub_module.has_spread(&machine->op) && patience) return;
     if (machine->leaves && machine->left_ns == 0) node_leave(machine->node);
     if (machine->leaves && !passed(machine, &machine->left_ns)) return;
     uint64_t down_ns = machine->restart_ns;
