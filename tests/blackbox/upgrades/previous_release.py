@@ -37,6 +37,10 @@ def use_features(one: Node, other: Node, name: str) -> None:
         writer.must("RPUSH", name, "job")
         writer.must("PUBLISH", name, "news")
         check(waiter.read()[1] == b"job" and subscriber.read()[2] == b"news")
+        for client in (reader, writer):
+            client.must("EVAL", "redis.call('PUBLISH', KEYS[1], 'script')", 1, name)
+            check(client.pipeline([("MULTI",), ("EXISTS", name), ("PUBLISH", name, "exec"), ("EXEC",)])[-1] == [0, 1])
+            check([subscriber.read()[2] for _ in range(2)] == [b"script", b"exec"])
     digest = writer.must("SCRIPT", "LOAD", f"return redis.call('INCR', KEYS[1]) -- {name}")
     for client in (reader, writer):
         check(client.must("DURAMEN.ONCE", name, 1, "INCR", name) == 1)
