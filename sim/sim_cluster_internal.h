@@ -269,6 +269,8 @@ bool machine_serves(const struct machine *machine);
 bool machine_has_process(const struct machine *machine);
 /* All that have joined at the begin know that the cluster has this level. */
 bool machines_have_level(const struct sim_cluster *cluster, uint16_t level);
+/* Returns whether a fault of the network is active, or has happened since the call that set *resets. */
+bool network_has_trouble(const struct sim_cluster *cluster, uint64_t *resets);
 /* It is to have a turn soon. */
 void machine_wake(struct machine *machine);
 /* The same when so much time has passed. */
@@ -597,8 +599,6 @@ void nemesis_init(struct sim_cluster *cluster);
 void nemesis_step(struct sim_cluster *cluster);
 /* For `ns`, so many of a million frames vanish. */
 void nemesis_lose_frames(struct sim_cluster *cluster, uint32_t ppm, uint64_t ns);
-/* Returns whether a fault of the network is active, or has happened since the call that set *resets. */
-bool nemesis_troubles_network(const struct sim_cluster *cluster, uint64_t *resets);
 /* Ends all faults and starts what is down. */
 void nemesis_heal(struct sim_cluster *cluster);
 /* Does what an operator would: starts and replaces machines that need it, with or without chaos. */

@@ -35,7 +35,7 @@ static bool is_in_trouble(const struct machine *machine)
 void masters_look(struct sim_cluster *cluster)
 {
     struct masters *masters = &cluster->masters;
-    bool is_shared = nemesis_troubles_network(cluster, &masters->resets);
+    bool is_shared = network_has_trouble(cluster, &masters->resets);
     unsigned members = 0, troubled = 0;
     for (unsigned i = 0; i < cluster->machine_count; i++) {
         bool is_member = cluster->machines[i].number != 0;

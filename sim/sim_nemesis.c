@@ -804,13 +804,3 @@ void nemesis_heal(struct sim_cluster *cluster)
     }
     calm_down(cluster);
 }
-
-bool nemesis_troubles_network(const struct sim_cluster *cluster, uint64_t *resets)
-{
-    bool troubled = cluster->result->faults[SIM_FAULT_RESET] != *resets ||
-        cluster->nemesis.cut_until_ns > cluster->now_ns;
-    for (size_t i = 0; i < sizeof cluster->nemesis.weather_until_ns / sizeof(uint64_t); i++)
-        troubled = troubled || cluster->nemesis.weather_until_ns[i] > cluster->now_ns;
-    *resets = cluster->result->faults[SIM_FAULT_RESET];
-    return troubled;
-}

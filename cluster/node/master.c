@@ -1,24 +1,14 @@
 #include "cluster/node/master.h"
 
 #include "base/units.h"
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/master_internal.h"
 
-/* A record of range 0 names the master, and only that range's leader changes it. Each epoch therefore has one master,
- * and a node's epoch never falls. Without a record the founder is the master, in epoch 1.
- *
- * Replication spreads the record, but does not tell a node that its copy is current. So a node sends an RPC to the
- * leader whenever it has a doubt: after a start, a stall or a partition, and while the master looks unusable. The same
- * RPC makes the leader choose a successor.
- *
- *   record, and reply after '+'   u16 member | u64 epoch
- *   RPC                           u16 NODE_MASTER_CHECK | u16 0 | u8 reason | u16 sender | u64 epoch */
-
-enum reason { REASON_CONFIRM, REASON_DISCONNECTED, REASON_REPLACE };
+/* What this node names. Replication spreads the record, but does not tell a node that its copy is current. So a node
+ * sends an RPC to the leader of range 0 whenever it has a doubt: after a start, a stall or a partition, and while the
+ * master looks unusable. The same RPC makes the leader choose a successor. */
 
 enum {
-    RECORD_SIZE = 10,
     STALL_MS = 500, /* the master may have changed during a longer gap between two ticks */
-    SILENT_MS = 1000, /* a member that was heard within this time is not dead */
     ASK_SOON_MS = 30, /* between RPCs while clients wait, */
     ASK_LATER_MS = 500, /* and afterwards */
     SAME_CUT_MS = 3000, /* members that fell silent so close together were lost in one partition */
@@ -29,89 +19,19 @@ static bool has_passed(const struct node *node, uint64_t since_ns, uint64_t ms)
     return node->host.now_ns - since_ns >= ms * MILLISECOND;
 }
 
-/* ---- the record ---- */
+/* ---- partitions ---- */
 
-static void put_record(struct buffer *out, struct master_record record)
-{
-    codec_put_u16(out, record.number);
-    codec_put_u64(out, record.epoch);
-}
-
-static void take_record(struct node *node, struct bytes value)
-{
-    struct codec_reader in = {.rest = value};
-    struct master_record record = {.number = codec_get_u16(&in)};
-    record.epoch = codec_get_u64(&in);
-    if (!in.failed && record.epoch > node->master.record.epoch) node->master.record = record;
-}
-
-void master_open(struct node *node)
-{
-    node->master.record = (struct master_record){.number = 1, .epoch = 1};
-}
-
-void master_apply(struct node *node, struct bytes key, const struct bytes *value)
-{
-    if (value != NULL && bytes_equal(key, bytes_of_text(META_MASTER_KEY)))
-        take_record(node, *value);
-}
-
-/* ---- members, as this node sees them ---- */
-
-static bool is_connected(const struct node *node, uint16_t number)
-{
-    const struct peer *peer = peer_find(node, number);
-    return number == node->config.number || (peer != NULL && peer->up);
-}
-
-static uint64_t heard_ns(const struct node *node, uint16_t number)
-{
-    const struct peer *peer = peer_find(node, number);
-    return peer != NULL ? peer->heard_ns : 0;
-}
-
-static bool takes_clients(const struct node *node, const struct member *member)
-{
-    if (member == NULL || !member->joined || member->state == MEMBER_REMOVED) return false;
-    const struct peer *peer = peer_find(node, member->number);
-    bool stops =
-        member->number == node->config.number ? node->handing_over : peer != NULL && peer->stopping;
-    return !stops && (strchr(member->resp, ':') != NULL || member->tls_resp[0] != '\0');
-}
-
-static bool is_gone(const struct node *node, uint16_t number)
-{
-    return !takes_clients(node, members_by_number(&node->membership.table, number)) ||
-        (!membership_looks_alive(node, number) &&
-            has_passed(node, heard_ns(node, number), SILENT_MS));
-}
-
-static bool is_candidate(const struct node *node, const struct member *member, uint16_t master)
-{
-    return member->number != master && member->state == MEMBER_MEMBER &&
-        takes_clients(node, member);
-}
-
-/* The lowest number wins, so that a node without a majority can predict the leader's choice. 0: there is none. */
-static uint16_t successor_of(const struct node *node, uint16_t master)
-{
-    for (uint32_t i = 0; i < node->membership.table.count; i++) {
-        const struct member *member = &node->membership.table.at[i];
-        if (is_candidate(node, member, master) && node_reaches(node, member->number))
-            return member->number;
-    }
-    return 0;
-}
-
-/* Predicts successor_of() on the other side of a partition. Members that were silent before it began do not count. */
+/* Predicts the successor on the other side of a partition. Members that were silent before it began do not count. */
 static uint16_t successor_beyond(const struct node *node, uint16_t master)
 {
     uint16_t chosen = 0;
     for (uint32_t i = 0; i < node->membership.table.count; i++) {
         const struct member *member = &node->membership.table.at[i];
-        if (!is_candidate(node, member, master) || node_reaches(node, member->number)) continue;
+        if (!master_is_candidate(node, member, master) || node_reaches(node, member->number))
+            continue;
         if (chosen == 0 ||
-            heard_ns(node, member->number) > heard_ns(node, chosen) + SAME_CUT_MS * MILLISECOND)
+            member_heard_ns(node, member->number) >
+                member_heard_ns(node, chosen) + SAME_CUT_MS * MILLISECOND)
             chosen = member->number;
     }
     return chosen;
@@ -159,10 +79,10 @@ static uint16_t guess(const struct node *node, uint16_t master)
     uint16_t other = 0;
     if (node->master.is_cut_off) {
         if (node_reaches(node, master)) other = successor_beyond(node, master);
-    } else if ((is_gone(node, master) &&
+    } else if ((master_is_gone(node, master) &&
                    has_passed(node, node->master.replied_ns, NODE_MASTER_WAIT_MS)) ||
         (uses_record(node) && wants_change(node))) {
-        other = successor_of(node, master);
+        other = master_successor(node, master);
     }
     return other != 0 ? other : master;
 }
@@ -174,7 +94,7 @@ static bool has_doubt(const struct node *node)
     /* after a start the table may be too old to have the cluster's level */
     if (!uses_record(node)) return !node->membership.alone && !node_is_announced(node);
     return self->replied_ns == 0 || self->is_cut_off || wants_change(node) ||
-        !is_connected(node, master) || is_gone(node, master);
+        !member_is_connected(node, master) || master_is_gone(node, master);
 }
 
 static void doubt_anew(struct node *node)
@@ -222,7 +142,7 @@ struct node_master node_master(struct node *node)
     if (node_long_command(node, node->config.number) != NULL) {
         /* until the command ends, this node learns only which members still send something */
         named.is_pending = named.number != node->config.number &&
-            has_passed(node, heard_ns(node, named.number), NODE_MASTER_WAIT_MS);
+            has_passed(node, member_heard_ns(node, named.number), NODE_MASTER_WAIT_MS);
         return named;
     }
     update(node);
@@ -236,7 +156,7 @@ struct node_master node_master(struct node *node)
 enum err node_replace_master(struct node *node)
 {
     struct node_master_state *self = &node->master;
-    if (successor_of(node, self->record.number) == 0 || self->is_cut_off) return ERR_NOT_FOUND;
+    if (master_successor(node, self->record.number) == 0 || self->is_cut_off) return ERR_NOT_FOUND;
     if (!uses_record(node)) return ERR_UNSUPPORTED;
     if (self->doubt_ns != 0 || wants_change(node)) return ERR_AGAIN;
     self->refused_epoch = self->record.epoch;
@@ -248,7 +168,7 @@ bool master_is_handed_over(struct node *node)
     ASSERT(node->handing_over);
     uint16_t own = node->config.number;
     return !node_master(node).is_pending || node->master.record.number != own ||
-        successor_of(node, own) == 0;
+        master_successor(node, own) == 0;
 }
 
 /* ---- the RPC ---- */
@@ -258,18 +178,18 @@ static void on_reply(struct node_request *request, enum node_outcome outcome, st
     struct node *node = request->ctx;
     node->master.is_asking = false;
     if (outcome != NODE_REPLIED || reply.size == 0 || reply.at[0] != '+') return;
-    take_record(node, bytes_skip(reply, 1));
+    master_take_record(node, bytes_skip(reply, 1));
     node->master.replied_ns = node->host.now_ns;
 }
 
 static void ask(struct node *node)
 {
     struct node_master_state *self = &node->master;
-    enum reason reason = REASON_CONFIRM;
+    enum master_reason reason = MASTER_CONFIRM;
     /* a node that has just started, or was cut off, has its connections yet to make */
-    if (self->replied_ns != 0 && !is_connected(node, self->record.number))
-        reason = REASON_DISCONNECTED;
-    if (wants_change(node)) reason = REASON_REPLACE;
+    if (self->replied_ns != 0 && !member_is_connected(node, self->record.number))
+        reason = MASTER_DISCONNECTED;
+    if (wants_change(node)) reason = MASTER_REPLACE;
     struct buffer body = BUFFER_ON_STACK(16);
     codec_put_u16(&body, NODE_MASTER_CHECK);
     codec_put_u16(&body, META_RANGE);
@@ -289,54 +209,10 @@ void master_tick(struct node *node)
     if (self->doubt_ns == 0 || self->is_asking || self->is_cut_off || !uses_record(node)) return;
     if (!has_passed(node, self->asked_ns, self->named.is_pending ? ASK_SOON_MS : ASK_LATER_MS))
         return;
-    if (self->replied_ns == 0 || successor_of(node, self->record.number) != 0) ask(node);
+    if (self->replied_ns == 0 || master_successor(node, self->record.number) != 0) ask(node);
 }
 
 void master_close(struct node *node)
 {
     if (node->master.is_asking) node_request_cancel(node, &node->master.request);
-}
-
-/* ---- at the leader of range 0 ---- */
-
-/* One broken connection may be a fault of the network. Two mean that the process has ended, long before the failure
- * detector says so. */
-static bool must_replace(const struct node *node, struct codec_reader *in)
-{
-    const struct master_record *record = &node->master.record;
-    enum reason reason = codec_get_u8(in);
-    uint16_t sender = codec_get_u16(in);
-    bool is_current = codec_get_u64(in) == record->epoch && !in->failed;
-    if (is_gone(node, record->number)) return true;
-    if (reason == REASON_DISCONNECTED && is_current)
-        return sender != node->config.number && !is_connected(node, record->number);
-    return reason == REASON_REPLACE && is_current;
-}
-
-static ticket_t propose(struct node *node, struct master_record record)
-{
-    struct buffer value = BUFFER_ON_STACK(RECORD_SIZE);
-    put_record(&value, record);
-    /* a full disk must not keep clients at a dead master */
-    if (node_admit_removal(node, RECORD_SIZE) != OK) return 0;
-    node_txn_begin(node);
-    return node_txn_end(node,
-        node_put_value(node, META_RANGE, MEMBER_BUCKET, bytes_of_text(META_MASTER_KEY),
-            &(struct value){.bytes = buffer_view(&value)}));
-}
-
-ticket_t master_execute(struct node *node, struct bytes body, struct buffer *reply)
-{
-    const struct group *meta = node->host.groups[META_RANGE];
-    struct master_record record = node->master.record;
-    ASSERT(node_serves(node, META_RANGE));
-    struct master_record next = {successor_of(node, record.number), record.epoch + 1};
-    ticket_t ticket = 0;
-    /* an entry that is not applied may have a newer record; the sender asks again */
-    if (meta->raft.last == meta->applied && next.number != 0 &&
-        must_replace(node, &(struct codec_reader){.rest = body}))
-        ticket = propose(node, next);
-    codec_put_u8(reply, '+');
-    put_record(reply, ticket != 0 ? next : record);
-    return ticket != 0 ? ticket : node_read_ticket(node, META_RANGE, NODE_COMMITTED);
 }

@@ -159,7 +159,8 @@ ticket_t moving_execute(struct node *node, const char *change, struct buffer *re
 void last_backup_apply(struct node *node, struct bytes key, const struct bytes *value);
 ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *reply);
 
-/* master.c: likewise, for the Sentinels' master. master_execute() is a part of membership_execute(). */
+/* master_record.c: likewise, for the Sentinels' master */
+void master_open(struct node *node);
 void master_apply(struct node *node, struct bytes key, const struct bytes *value);
 ticket_t master_execute(struct node *node, struct bytes body, struct buffer *reply);
 

@@ -485,7 +485,6 @@ void peers_flush(struct node *node, bool lazy_too);
 void peers_free(struct node *node);
 
 /* master.c */
-void master_open(struct node *node);
 void master_tick(struct node *node);
 void master_close(struct node *node);
 /* For a node that stops: false while it waits for another member to become the master. */

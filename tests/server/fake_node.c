@@ -6,6 +6,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/backup.h"
 #include "cluster/node/level.h"
+#include "cluster/node/master.h"
 #include "cluster/node/past.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
@@ -1462,4 +1463,15 @@ struct node_holders node_count_holders(struct node *node, uint16_t range, uint64
     (void)node;
     (void)range;
     return (struct node_holders){.index = index, .count = 1, .voters = 1};
+}
+
+struct node_master node_master(struct node *node)
+{
+    return (struct node_master){.number = node_number(node)};
+}
+
+enum err node_replace_master(struct node *node)
+{
+    (void)node;
+    return ERR_NOT_FOUND;
 }

@@ -135,7 +135,7 @@ int main(void)
     ASSERT(remote_context_init(&with_tls, &(struct remote_access){.ca = pem_path}, sentence));
     ASSERT(loop_open(&(struct loop_config){.on_wake = on_wake}, &loop) == OK);
     struct gate_config config = {.loop = loop,
-        .doors = {{.fd = listener, .plain_too = true, .take = take}, {.fd = -1}},
+        .doors = {{.fd = listener, .plain_too = true, .take = take}, {.fd = -1}, {.fd = -1}},
         .source = source_of,
         .visitors_max = PLACES,
         .deadline_ms = TIMEOUT_S * 1000,

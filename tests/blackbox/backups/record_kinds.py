@@ -41,7 +41,7 @@ KINDS = {
     "NODE_SIZE_BUCKETS": "offline recounted flushed",
 }
 META_RESTORED = {"bucket", "dropped", "quota", "user", "users", "closings", "marked", "versions", "level", "moves"}
-META_LEFT = {"switched", "node", "program", "cluster", "placement", "backup", "restorable", "commanded"}
+META_LEFT = {"switched", "node", "program", "cluster", "placement", "backup", "restorable", "commanded", "master"}
 STAGED, RANGES = 16384, 2
 
 with open(os.path.join(SOURCE, "base", "registry.h")) as header:

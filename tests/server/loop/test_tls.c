@@ -357,7 +357,7 @@ static struct gate_stats first_is_ended(struct gate_config config, int clients, 
     config.loop = world.loop;
     if (config.source == NULL) config.source = one_source;
     config.doors[0] = (struct gate_door){fd, config.doors[0].plain_too, NULL, take, &taken};
-    config.doors[1].fd = -1;
+    config.doors[1].fd = config.doors[2].fd = -1;
     for (int i = 0; i < clients; i++) {
         fds[i] = socket(AF_INET, SOCK_STREAM, 0);
         cr_assert(connect(fds[i], (struct sockaddr *)&address, size) == 0 &&
