@@ -182,8 +182,7 @@ static void go_on(struct operators *all, struct admin_client *client, struct byt
 
 static void look_at_network(struct operators *all)
 {
-    if (network_has_trouble(all->cluster, &all->resets))
-        all->troubled_ns = all->cluster->now_ns;
+    if (network_has_trouble(all->cluster, &all->resets)) all->troubled_ns = all->cluster->now_ns;
 }
 
 void operators_turn(struct machine *machine)
