@@ -18,10 +18,8 @@ struct report {
 static bool shows_unused(const struct report *report)
 {
     const struct call *call = report->call;
-    const char *version =
-        call->host->redis_version != NULL ? call->host->redis_version : REDIS_COMPATIBLE_VERSION;
     return !call->client->refuses_new_fields &&
-        strverscmp(version, call->argc > 3 ? "8.6" : "7.4") >= 0;
+        strverscmp(op_redis_version(call->host), call->argc > 3 ? "8.6" : "7.4") >= 0;
 }
 
 static bool shows_released(const struct report *report, uint64_t group)

@@ -56,7 +56,7 @@ struct op_host {
     struct busy busy;
     uint32_t busy_threshold_ms; /* for host_leader_is_busy(); 0: never */
     size_t items; /* for progress_count(): keys that were read, and elements of replies */
-    const char *redis_version; /* for scripts; NULL: REDIS_COMPATIBLE_VERSION */
+    const char *redis_version; /* NULL: REDIS_COMPATIBLE_VERSION */
     uint64_t gather_limit; /* bytes of a bucket that may gather itself into one range */
     uint32_t regroup_slice; /* bytes that a source reads for one round of copies; 0: the default */
     uint32_t slice_steps; /* of background work on a collection in one turn; 0: the default */
@@ -187,5 +187,11 @@ uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_po
 bool cursor_find(
     struct op_host *host, uint16_t bucket, uint64_t id, struct node_position *position_out);
 extern struct module cursor_module;
+
+/* The version of Redis that clients and scripts are told. */
+static inline const char *op_redis_version(const struct op_host *host)
+{
+    return host->redis_version != NULL ? host->redis_version : REDIS_COMPATIBLE_VERSION;
+}
 
 #endif

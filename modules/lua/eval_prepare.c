@@ -171,9 +171,7 @@ static bool open_scripts(struct op_host *host)
     struct scripts *scripts = MODULE_STATE(host, lua_module, struct scripts *) =
         calloc(1, sizeof *scripts);
     if (scripts == NULL) return false;
-    const char *version =
-        host->redis_version != NULL ? host->redis_version : REDIS_COMPATIBLE_VERSION;
-    scripts->interpreter = script_open(version, op_random(host, UINT64_MAX));
+    scripts->interpreter = script_open(op_redis_version(host), op_random(host, UINT64_MAX));
     scripts->copy = copy_new(host, &scripts->leases, on_answered);
     if (scripts->interpreter == NULL || scripts->copy == NULL) {
         eval_close(host);

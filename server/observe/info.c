@@ -54,7 +54,7 @@ static void info_server(struct buffer *out, struct server *server, const struct 
     snprintf(run_id, sizeof run_id, "%016llx%016llx%016llx", U(server->run_id[0]),
         U(server->run_id[1]), U(server->run_id[2]));
     run_id[40] = 0;
-    FIELD("redis_version", "%s", server->config.redis_version);
+    FIELD("redis_version", "%s", op_redis_version(&server->op));
     FIELD("redis_git_sha1", "%s", "00000000"); /* as a Redis that was built from a release */
     FIELD("duramen_version", "%s", release_own.version);
     FIELD("redis_mode", "%s", server_redis_mode(&server->config, sample->client));

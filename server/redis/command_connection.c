@@ -153,7 +153,7 @@ static void reply_hello(struct call *call)
     const struct server_config *config = &call_server(call)->config;
     answer_map(&call->answer, call->client->is_sentinel ? 6 : 7);
     reply_text_field(call, "server", "redis");
-    reply_text_field(call, "version", config->redis_version);
+    reply_text_field(call, "version", op_redis_version(call->host));
     reply_integer_field(call, "proto", call->client->dialect);
     reply_integer_field(call, "id", (int64_t)call->client->id);
     reply_text_field(call, "mode", server_redis_mode(config, call->client));

@@ -634,7 +634,7 @@ static void run_lolwut(struct call *call)
     for (uint32_t i = 0; i <= 2 * rings; i++)
         buffer_printf(&text, i < rings ? "( " : i == rings ? "o" : " )");
     buffer_printf(&text, "\nDuramen %s, as Redis ver. %s\n", release_own.version,
-        call_server(call)->config.redis_version);
+        op_redis_version(call->host));
     reply_verbatim_and_free(call, &text);
 }
 
