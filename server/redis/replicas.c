@@ -2,7 +2,6 @@
 
 #include "base/units.h"
 #include "cluster/node/level.h"
-#include "cluster/node/prefetch.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/scatter.h"
@@ -130,6 +129,62 @@ void replicas_answer_role(struct call *call)
 
 /* ---- WAIT at the leader ---- */
 
+/* Stands for all parked RPCs of a range that have seen the same number of holders. A replica gets entries in order, so
+ * that number rises first for the lowest index. The RPC of a WAIT that has ended stays until it is `late`. */
+struct watch {
+    struct waiter waiter;
+    struct list_link link;
+    uint16_t range;
+    uint32_t holders;
+    uint64_t index; /* the lowest */
+};
+
+static struct list *watches_of(const struct op_host *host)
+{
+    return &MODULE_STATE(host, replicas_module, struct list);
+}
+
+/* The value is odd, so it shares no hash chain with NODE_AWAITS_TURN, whose chain is walked in every turn. */
+static uint64_t awaits_of(uint16_t range, uint32_t holders)
+{
+    return UINT64_C(0x7761) << 48 | (uint64_t)range << 16 | holders << 1 | 1;
+}
+
+static void watch_end(struct waiter *waiter)
+{
+    list_remove(&((struct watch *)waiter)->link);
+}
+
+/* Without memory the RPC is evaluated again when it is `late`. */
+static void watch_holders(struct op_host *host, uint16_t range, struct node_holders holders)
+{
+    static const struct waiter_kind watches = {.end = watch_end};
+    LIST_EACH (watches_of(host), struct watch, link, watch) {
+        if (watch->range != range || watch->holders != holders.count) continue;
+        if (holders.index < watch->index) watch->index = holders.index;
+        return;
+    }
+    struct watch *watch = waiter_new(&watches, sizeof *watch, host, NULL);
+    if (watch == NULL) return;
+    watch->range = range;
+    watch->holders = holders.count;
+    watch->index = holders.index;
+    list_append(watches_of(host), &watch->link);
+}
+
+static void on_ending(struct op_host *host)
+{
+    struct node *node = host->node;
+    LIST_EACH (watches_of(host), struct watch, link, watch) {
+        uint64_t awaits = awaits_of(watch->range, watch->holders);
+        if (node_awaited(node, awaits) && node_serves(node, watch->range) &&
+            node_count_holders(node, watch->range, watch->index).count == watch->holders)
+            continue;
+        node_wake(node, awaits);
+        waiter_end(&watch->waiter);
+    }
+}
+
 static bool on_request(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
@@ -139,7 +194,8 @@ static bool on_request(
     struct node_holders holders = node_count_holders(host->node, execution->range, index);
     uint32_t replicas = holders.count > 0 ? holders.count - 1 : 0;
     if (index != 0 && replicas == told && !execution->late) {
-        execution->awaits = NODE_AWAITS_TURN;
+        execution->awaits = awaits_of(execution->range, holders.count);
+        watch_holders(host, execution->range, holders);
         return false;
     }
     /* a deposed leader has an old commit index */
@@ -152,7 +208,7 @@ static bool on_request(
     return true;
 }
 
-struct module replicas_module = {.requests[FORWARD_REPLICAS] = on_request};
+struct module replicas_module = {.ending = on_ending, .requests[FORWARD_REPLICAS] = on_request};
 
 /* ---- WAIT at the client's node ---- */
 

@@ -280,5 +280,35 @@ def test_config_set_reaches_every_leader() -> None:
         expect(settings(leader.client())[0], b"7000ms")
 
 
+@labels("long")
+def test_waits_cost_other_commands_nothing() -> None:
+    with Cluster(args=KEEP_LEADER, ranges=1) as cluster:
+        leader, follower, spare = roles(cluster)
+        client = leader.client()
+
+        def cost() -> float:
+            before = leader.processor_seconds()
+            for _ in range(3000):
+                client.must("GET", "k")
+            return float(leader.processor_seconds() - before)
+
+        began = time.monotonic()
+        for _ in range(20):
+            expect(client.pipeline([("INCR", "k"), ("WAIT", 2, 0)])[1], 2)
+        check(time.monotonic() - began < 10, "an acknowledgement wakes a WAIT")
+        spare.kill9()
+        client.must("INCR", "k")
+        usual = cost()
+        waiters = [follower.client() for _ in range(800)]
+        for waiter in waiters:
+            waiter.send_raw(encode(("WAIT", 2, 30)) * 5 + encode(("WAIT", 2, 0)))
+        for waiter in waiters:
+            expect([waiter.read() for _ in range(5)], [1] * 5)
+        loaded = cost()
+        check(loaded < 3 * usual, loaded, usual)
+        spare.start()
+        expect({waiter.read() for waiter in waiters}, {2})
+
+
 if __name__ == "__main__":
     main()
