@@ -133,6 +133,7 @@ struct op_client {
     struct pool_entry reply_entry;
     uint64_t wrote_ns; /* other nodes last took a write for it; 0: none did */
     uint64_t written_ranges; /* range_bit() of each whose replicas may lack a write of it */
+    bool wrote_quorum, wrote_gossip; /* no leader knows which replicas have those writes */
     bool direct; /* it asks leaders itself, and is told where they are instead of being forwarded */
     bool adds_up; /* it asks every node how many keys it has, or which, and adds up the answers */
     bool awaits_own; /* what it has written is not all committed, or what it has read */

@@ -121,12 +121,22 @@ static bool run_or_block(struct call *call)
     return taken;
 }
 
+static void note_leaderless_write(const struct call *call)
+{
+    const struct mode *mode = mode_of(call->node, call->bucket);
+    if (mode->coordinator == NULL || !command_has(call->command, COMMAND_WRITE | COMMAND_EXEC))
+        return;
+    call->client->wrote_gossip |= mode_has(mode, MODE_MERGES);
+    call->client->wrote_quorum |= !mode_has(mode, MODE_MERGES);
+}
+
 static void scatter(struct call *call)
 {
     struct op_client *client = call->client;
     ASSERT(!client->multi.is_open && !client->in_flight);
     size_t before = answer_size(&call->answer);
     call->scatters = true;
+    note_leaderless_write(call);
     stats_begin(call);
     call->command->run(call);
     if (!client->blocked) client_relay(client, before);
@@ -135,6 +145,7 @@ static void scatter(struct call *call)
 static void coordinate(struct call *call)
 {
     const char *text;
+    note_leaderless_write(call);
     enum answer_error error = mode_of(call->node, call->bucket)->coordinator->start(call, &text);
     if (error != ANSWER_SOUND) refuse(call, plan_refuse(error, text));
 }

@@ -16,7 +16,7 @@
  *
  *   REPLICAS  u64 index (0: the commit index), u8 replicas last told -> u8 result, u64 index, u8 replicas, u8 most */
 
-enum { REPLICAS_MAX = 16 };
+enum { REPLICAS_MAX = 16, LOOK_MS = 50 };
 
 struct replicas {
     uint32_t count;
@@ -343,11 +343,15 @@ void replicas_wait(struct call *call, int64_t wanted, int64_t timeout_ms, bool i
     struct replicas replicas;
     replicas_of_range(call->node, range, &replicas);
     /* An acknowledged write is on a majority, except in a gossip bucket. A script's writes have not left yet. */
-    uint32_t known = mode_has(mode, MODE_MERGES) || call->in_script ? 0 : (replicas.most + 1) / 2;
+    bool is_local = mode_has(mode, MODE_MERGES) || client->wrote_gossip || call->in_script;
+    uint32_t known = is_local ? 0 : (replicas.most + 1) / 2;
     if (known > replicas.count) known = replicas.count;
-    bool can_ask = !call->in_exec && mode->coordinator == NULL && replicas.most > 0 &&
+    bool is_leaderless = mode->coordinator != NULL || client->wrote_quorum || client->wrote_gossip;
+    bool can_ask = !call->in_exec && !is_leaderless && replicas.most > 0 &&
         node_level(call->node) >= LEVEL_ONE_REDIS;
-    if (!can_ask || (wanted > 0 && wanted <= known)) {
+    bool has_nothing = can_ask && wanted <= 0 && client->written_ranges == 0;
+    if (has_nothing) known = replicas.count;
+    if (!can_ask || has_nothing || (wanted > 0 && wanted <= known)) {
         answer_count(&call->answer, known, is_aof);
         return;
     }
@@ -363,7 +367,7 @@ void replicas_wait(struct call *call, int64_t wanted, int64_t timeout_ms, bool i
         wait->known = known;
         wait->is_aof = is_aof;
         /* who wants no replica does not wait for an election */
-        uint64_t wait_ns = wanted <= 0 ? call->host->deadline_ns : UINT64_MAX / 4;
+        uint64_t wait_ns = wanted <= 0 ? LOOK_MS * MILLISECOND : UINT64_MAX / 4;
         if (timeout_ms > 0 && (uint64_t)timeout_ms < wait_ns / MILLISECOND)
             wait_ns = (uint64_t)timeout_ms * MILLISECOND;
         waiter_sleep(&wait->waiter, op_clock_ns(call->host) + wait_ns, AWAITS_NOTHING);

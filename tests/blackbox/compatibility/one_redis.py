@@ -310,5 +310,23 @@ def test_waits_cost_other_commands_nothing() -> None:
         expect({waiter.read() for waiter in waiters}, {2})
 
 
+@labels("long")
+def test_wait_without_a_leader_to_ask() -> None:
+    with Cluster(args=KEEP_LEADER, ranges=1) as cluster:
+        leader, follower, spare = roles(cluster)
+        for mode, replicas in (("quorum", 1), ("gossip", 0)):
+            client = follower.client()
+            client.must("BUCKET", "CREATE", mode, "MODE", mode)
+            for command, wanted in ((("GET", "k"), 2), (("SET", "k", 1), replicas)):
+                client.must_all([("SELECT", mode), command, ("SELECT", 0)])
+                expect(client.must("WAIT", 2, 0), wanted, mode, command)
+        client = follower.client()
+        client.must("SET", "k", 1)
+        leader.kill9()
+        spare.kill9()
+        began = time.monotonic()
+        check(client.must("WAIT", 0, 0) <= 1 and time.monotonic() - began < 1)
+
+
 if __name__ == "__main__":
     main()
