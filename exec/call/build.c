@@ -56,6 +56,7 @@ struct build {
     struct buffer sources; /* u16 bucket and key, for each */
     uint64_t stamp; /* stamp_of() when the command asked */
     ticket_t ticket; /* of the last slice */
+    uint64_t spent_ns; /* in all slices */
     struct work *memory;
     uint32_t memory_size, memory_max; /* the limit is for all builds together */
     struct position position;
@@ -352,6 +353,7 @@ static void run_slice(struct build *build)
         client_call(&client, command != NULL ? command : command_find(bytes_of_text("copy")),
             build->request.argc, build->argv);
     const struct position before = build->position;
+    uint64_t start_ns = op_clock_ns(host);
     call.view = NODE_PENDING;
     call.in_script = build->in_script;
     call.replays = build->replays;
@@ -374,6 +376,7 @@ static void run_slice(struct build *build)
         build->ticket = ticket;
         build->stage = build->position.finished ? STAGE_READY : STAGE_RUNNING;
     }
+    build->spent_ns += op_clock_ns(host) - start_ns;
     if (err == OK && !before.finished) host->wake(host->ctx);
     buffer_deinit(&reply);
 }
@@ -517,7 +520,7 @@ static bool is_for(const struct build *build, const struct call *call, struct bu
     return same;
 }
 
-struct build *build_find(const struct call *call, struct build_request request)
+struct build *build_find(struct call *call, struct build_request request)
 {
     if (call->build != NULL) return call->build->build;
     LIST_EACH (&builds_of(call->host)->all, struct build, link, build) {
@@ -525,6 +528,8 @@ struct build *build_find(const struct call *call, struct build_request request)
             !is_current(build, call->view))
             continue;
         build->found = true;
+        call->host->sliced_ns += build->spent_ns - call->sliced_ns;
+        call->sliced_ns = build->spent_ns;
         return build;
     }
     return NULL;

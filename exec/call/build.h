@@ -47,8 +47,9 @@ struct build_request {
     const struct bytes *argv;
 };
 
-/* Returns the finished build for the request, if its sources are unchanged in the call's view; else NULL. */
-struct build *build_find(const struct call *call, struct build_request request);
+/* Returns the finished build for the request, if its sources are unchanged in the call's view; else NULL. The time of
+ * its slices then counts for the call. */
+struct build *build_find(struct call *call, struct build_request request);
 /* Returns the command's state, which begins zeroed. A slice that runs out of space is repeated with the state that it
  * began with, so a slice that writes must keep the memory of build_allocate() valid for that repeat. */
 void *build_state(struct build *build);

@@ -44,6 +44,7 @@ struct call {
     struct call_wait *wait; /* NULL: the command cannot block on keys */
     size_t effects_before; /* effects in the transaction when the call began */
     size_t outbox_before; /* bytes in op_host.outbox when the call began */
+    uint64_t sliced_ns; /* its part of op_host.sliced_ns */
     uint64_t steps; /* work done on collections */
     uint64_t *scripts_ns; /* inside EXEC: the time that its scripts have used; else NULL */
     uint64_t epoch; /* lease epoch of the keys, if the client has not sent it itself; 0: none */

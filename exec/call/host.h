@@ -100,6 +100,7 @@ struct op_host {
     uint32_t turn; /* counts the turns of the node's thread */
     uint32_t walk_turn; /* the one that `walk_until_ns` is about */
     uint64_t walk_until_ns;
+    uint64_t sliced_ns; /* grows by the time of a build's slices when a call finds that build */
     uint64_t keys_found, keys_missed;
     uint64_t keys_expired; /* by commands; node_expired_count() has the others */
     uint64_t fields_expired;

@@ -225,6 +225,8 @@ void call_run(struct call *call)
     size_t before = answer_size(&call->answer);
     bool laps = host->lap_ns != 0 && host->depth == 0;
     uint64_t start_ns = laps ? host->lap_ns : op_clock_ns(host);
+    uint64_t sliced_ns = host->sliced_ns;
+    call->sliced_ns = 0;
     call->answer.error = ANSWER_SOUND;
     call->effects_before = node_txn_effects(call->node);
     call->outbox_before = host->outbox.size;
@@ -248,6 +250,7 @@ void call_run(struct call *call)
     bool answered = call->retry == RETRY_NONE && !call_waits(call);
     if (answered) {
         call->client->ran_ns += spent_ns;
+        spent_ns += host->sliced_ns - sliced_ns;
         if (!call->is_counted) call_count(call, before, spent_ns);
     }
     if (host->denials.size > 0 && host->depth == 0) send_denials(call, before, answered);

@@ -649,9 +649,10 @@ static bool execute_recorded(struct context *context, enum forward_kind kind)
 {
     struct stats_recorder *recorder = context->client.recorder;
     bool is_timed = kind != FORWARD_COMMAND && kind != FORWARD_BATCH && kind != FORWARD_WAIT;
-    uint64_t start_ns = is_timed ? op_clock_ns(context->host) : 0;
+    struct op_host *host = context->host;
+    uint64_t start_ns = is_timed ? op_clock_ns(host) + host->sliced_ns : 0;
     bool done = execute_kind(context, kind);
-    if (is_timed) recorder_add_time(recorder, op_clock_ns(context->host) - start_ns);
+    if (is_timed) recorder_add_time(recorder, op_clock_ns(host) + host->sliced_ns - start_ns);
     recorder_end(recorder, done);
     return done;
 }

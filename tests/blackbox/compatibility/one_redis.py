@@ -328,5 +328,26 @@ def test_wait_without_a_leader_to_ask() -> None:
         check(client.must("WAIT", 0, 0) <= 1 and time.monotonic() - began < 1)
 
 
+@labels("long")
+def test_a_command_counts_the_time_of_its_slices() -> None:
+    with Cluster(args=KEEP_LEADER, ranges=1) as cluster:
+        leader, follower, _ = roles(cluster)
+        fill = "for i = 1, 150000 do redis.call('SADD', KEYS[1], 'member' .. i) end"
+        leader.client().must("EVAL", fill, 1, "s")
+        union = ("SUNIONSTORE", "d", "s", "s")
+        for client in (leader.client(), follower.client()):
+            client.must("CONFIG", "SET", "slowlog-log-slower-than", 0)
+            for commands in ([union], [("COPY", "s", "e", "REPLACE")], [("MULTI",), union, ("EXEC",)]):
+                client.must("CONFIG", "RESETSTAT")
+                began = time.monotonic()
+                client.must_all(commands)
+                took_us = (time.monotonic() - began) * 1e6
+                name = str(commands[-1][0])
+                entry = next(e for e in client.must("SLOWLOG", "GET") if e[3][0] == name.encode())
+                check(300 < entry[2] < took_us, entry, took_us)
+                counted = info(client, "commandstats")["cmdstat_" + name.lower()]
+                check(counted.startswith(f"calls=1,usec={entry[2]},"), counted, entry)
+
+
 if __name__ == "__main__":
     main()
