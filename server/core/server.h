@@ -255,6 +255,8 @@ struct shutdown {
     uint64_t exit_by_ns; /* by node_running_ns(): the process exits then, whatever is still open */
 };
 
+enum shared_count { SHARED_EXPIRED_KEYS, SHARED_EXPIRED_FIELDS, SHARED_EVICTED_KEYS, SHARED_COUNTS };
+
 struct server {
     struct server_config config;
     struct io io;
@@ -330,8 +332,8 @@ struct server {
         uint64_t changes, resend_ns;
         ARRAY(uint64_t) confirmed; /* by member: the last of this node's changes that it has */
         struct list setters; /* clients whose CONFIG SET waits for that */
-        uint64_t told_keys, told_fields; /* of those that have expired here */
-        uint64_t added_keys, added_fields; /* by other members, less all before a reset */
+        uint64_t told[SHARED_COUNTS]; /* of this node's own counts */
+        uint64_t added[SHARED_COUNTS]; /* by other members, less all before a reset */
     } shared; /* server/observe/shared.c's */
     void (*put_replicas)(const struct op_client *client, struct buffer *out); /* into an INFO */
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */

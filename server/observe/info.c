@@ -170,11 +170,12 @@ static void info_stats(struct buffer *out, struct server *server, const struct s
     FIELD("instantaneous_input_kbps", "%.2f", server->report.in_per_s / 1024);
     FIELD("instantaneous_output_kbps", "%.2f", server->report.out_per_s / 1024);
     FIELD("rejected_connections", "%llu", U(counters->connections_rejected));
-    FIELD("expired_keys", "%llu", U(shared_expired(server).keys));
-    FIELD("expired_fields", "%llu", U(shared_expired(server).fields));
-    FIELD("expired_subkeys", "%llu", U(shared_expired(server).fields)); /* Redis' name for them */
+    FIELD("expired_keys", "%llu", U(shared_count(server, SHARED_EXPIRED_KEYS)));
+    FIELD("expired_fields", "%llu", U(shared_count(server, SHARED_EXPIRED_FIELDS)));
+    /* Redis' name for them */
+    FIELD("expired_subkeys", "%llu", U(shared_count(server, SHARED_EXPIRED_FIELDS)));
     FIELD("evicted_scripts", "%llu", U(eval_figures(&server->op).copy.evicted));
-    FIELD("evicted_keys", "%llu", U(quota_host(&server->op)->keys_evicted));
+    FIELD("evicted_keys", "%llu", U(shared_count(server, SHARED_EVICTED_KEYS)));
     FIELD("keyspace_hits", "%llu", U(server->op.keys_found));
     FIELD("keyspace_misses", "%llu", U(server->op.keys_missed));
     struct pubsub_stats pubsub = messages_stats(&server->op);

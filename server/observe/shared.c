@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "cluster/node/level.h"
 #include "exec/call/waiter.h"
+#include "modules/quota/quota.h"
 #include "server/observe/settings.h"
 
 /* Each setting has the version of its last CONFIG SET, and the newest wins. A node sends all its settings to each live
@@ -16,10 +17,10 @@
  * would store them, which CONFIG SET does not do, and would need a majority.
  *
  *   SETTINGS, CONFIRM  u8 word, u8 type, u64 changes of the node that asks, n * {text name, u64 version, u64 value}
- *   EXPIRED            u8 word, u8 type, u64 keys, u64 fields since the sender's last such message
+ *   COUNTS             u8 word, u8 type, u64 for each enum shared_count: its growth since the sender's last such message
  *   HOLD               u8 word, u8 type, u64 ns for which expired keys are kept */
 
-enum { SETTINGS = 1, CONFIRM, EXPIRED, HOLD };
+enum { SETTINGS = 1, CONFIRM, COUNTS, HOLD };
 enum { RESEND_MS = 100, CONFIRM_MS_MAX = 1000, HOLD_S_MAX = 60, FEW_MEMBERS = 8 };
 
 #define FIELD(path) offsetof(struct server, path), sizeof(((struct server *)NULL)->path)
@@ -204,26 +205,24 @@ void shared_reply_ok(struct call *call)
     waiter_block(call, setter, true);
 }
 
-/* ---- expired keys and fields ---- */
+/* ---- expiry and eviction ---- */
 
-static struct expired_counts own_expired(const struct server *server)
+static uint64_t own_count(const struct server *server, enum shared_count which)
 {
-    return (struct expired_counts){
-        node_expired_count(server->node) + server->op.keys_expired, server->op.fields_expired};
+    if (which == SHARED_EVICTED_KEYS) return quota_host(&server->op)->keys_evicted;
+    if (which == SHARED_EXPIRED_FIELDS) return server->op.fields_expired;
+    return node_expired_count(server->node) + server->op.keys_expired;
 }
 
-struct expired_counts shared_expired(const struct server *server)
+uint64_t shared_count(const struct server *server, enum shared_count which)
 {
-    struct expired_counts own = own_expired(server);
-    return (struct expired_counts){
-        own.keys + server->shared.added_keys, own.fields + server->shared.added_fields};
+    return own_count(server, which) + server->shared.added[which];
 }
 
-void shared_reset_expired(struct server *server)
+void shared_reset_counts(struct server *server)
 {
-    struct expired_counts own = own_expired(server);
-    server->shared.added_keys = -own.keys;
-    server->shared.added_fields = -own.fields;
+    for (enum shared_count i = 0; i < SHARED_COUNTS; i++)
+        server->shared.added[i] = -own_count(server, i);
 }
 
 static void tell_others(struct server *server, struct bytes message)
@@ -234,18 +233,17 @@ static void tell_others(struct server *server, struct bytes message)
     }
 }
 
-static void tell_expired(struct server *server)
+static void tell_counts(struct server *server)
 {
-    struct expired_counts own = own_expired(server);
-    if (own.keys == server->shared.told_keys && own.fields == server->shared.told_fields) return;
-    struct buffer body = BUFFER_ON_STACK(2 + 2 * sizeof(uint64_t));
-    codec_put_u8(&body, SHARED_WORD);
-    codec_put_u8(&body, EXPIRED);
-    codec_put_u64(&body, own.keys - server->shared.told_keys);
-    codec_put_u64(&body, own.fields - server->shared.told_fields);
-    server->shared.told_keys = own.keys;
-    server->shared.told_fields = own.fields;
-    tell_others(server, buffer_view(&body));
+    uint8_t body[2 + SHARED_COUNTS * sizeof(uint64_t)] = {SHARED_WORD, COUNTS};
+    bool has_news = false;
+    for (enum shared_count i = 0; i < SHARED_COUNTS; i++) {
+        uint64_t more = own_count(server, i) - server->shared.told[i];
+        store_u64(body + 2 + i * sizeof more, more);
+        server->shared.told[i] += more;
+        has_news |= more != 0;
+    }
+    if (has_news) tell_others(server, bytes_of(body, sizeof body));
 }
 
 /* Of several pauses at a time, the last change counts. */
@@ -274,11 +272,12 @@ static void on_message(struct op_host *host, uint16_t from, struct bytes message
     struct server *server = host->ctx;
     struct codec_reader reader = {.rest = bytes_skip(message, 1)};
     uint8_t type = codec_get_u8(&reader);
-    uint64_t number = codec_get_u64(&reader);
-    if (type == EXPIRED) {
-        server->shared.added_keys += number;
-        server->shared.added_fields += codec_get_u64(&reader);
+    if (type == COUNTS) {
+        for (size_t i = 0; i < SHARED_COUNTS; i++)
+            server->shared.added[i] += codec_get_u64(&reader);
+        return;
     }
+    uint64_t number = codec_get_u64(&reader);
     if (type == HOLD) hold_expiry(server, number);
     if (reader.failed || (type != SETTINGS && type != CONFIRM)) return;
     take_settings(server, from, &reader);
@@ -296,7 +295,7 @@ static void on_ending(struct op_host *host)
     struct server *server = host->ctx;
     if (host->stats == NULL) return; /* the host is not a server's */
     bool is_due = server->now_ns >= server->shared.resend_ns;
-    if (is_due || node_joined(server->node) <= FEW_MEMBERS) tell_expired(server);
+    if (is_due || node_joined(server->node) <= FEW_MEMBERS) tell_counts(server);
     if (!is_due) return;
     server->shared.resend_ns = server->now_ns + RESEND_MS * MILLISECOND;
     if (!has_others(server) || !has_unconfirmed(server, true)) wake_setters(server);

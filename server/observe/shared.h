@@ -5,7 +5,7 @@
 #include "server/core/server.h"
 
 /* What the members tell each other so that each describes the same Redis: the settings that act where a command runs,
- * the numbers of expired keys and fields, and pauses of expiry. Nothing is stored. All need LEVEL_ONE_REDIS. */
+ * the counts of expiry and eviction, and pauses of expiry. Nothing is stored. All need LEVEL_ONE_REDIS. */
 
 /* CONFIG SET has written this field of the server. Returns whether its setting applies to all members, which are then
  * told. */
@@ -13,12 +13,9 @@ bool shared_note_setting(struct server *server, const void *field);
 /* Replies OK when all live members have this node's settings, or after a second. */
 void shared_reply_ok(struct call *call);
 
-struct expired_counts {
-    uint64_t keys, fields;
-};
-/* Returns what has expired in the whole cluster since this node started, or since shared_reset_expired(). */
-struct expired_counts shared_expired(const struct server *server);
-void shared_reset_expired(struct server *server);
+/* Returns the count of the whole cluster since this node started, or since shared_reset_counts(). */
+uint64_t shared_count(const struct server *server, enum shared_count which);
+void shared_reset_counts(struct server *server);
 /* Call when CLIENT PAUSE or UNPAUSE has changed server->pause. No member removes expired keys during the pause. The
  * clients of other nodes go on writing, so in a cluster that ends after a minute. */
 void shared_hold_expiry(struct server *server);

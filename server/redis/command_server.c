@@ -517,8 +517,7 @@ static void run_config_resetstat(struct call *call)
     memset(server->error_counts, 0, sizeof server->error_counts);
     memset(server->op.users->denials.counts, 0, sizeof server->op.users->denials.counts);
     server->op.keys_found = server->op.keys_missed = server->op.throttled = 0;
-    shared_reset_expired(server);
-    quota_host(&server->op)->keys_evicted = 0;
+    shared_reset_counts(server);
     for (uint32_t i = 0; server->command_stats != NULL && i < count; i++) {
         struct command_stats *stats = &server->command_stats[i];
         stats->calls = stats->failed = stats->rejected = stats->ns = 0;

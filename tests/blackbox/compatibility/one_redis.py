@@ -349,5 +349,17 @@ def test_a_command_counts_the_time_of_its_slices() -> None:
                 check(counted.startswith(f"calls=1,usec={entry[2]},"), counted, entry)
 
 
+def test_every_node_counts_all_evictions() -> None:
+    with Cluster(args=KEEP_LEADER, ranges=1) as cluster:
+        clients = [node.client() for node in roles(cluster)]
+        clients[1].must("CONFIG", "SET", "maxmemory", 50000, "maxmemory-policy", "allkeys-lru")
+        clients[1].must_all([("SET", number, "x" * 1000) for number in range(200)])
+        evicted = 200 - clients[1].must("DBSIZE")
+        check(evicted > 0)
+        clients[0].must("CONFIG", "RESETSTAT")
+        for client, wanted in zip(clients, (0, evicted, evicted), strict=True):
+            eventually(lambda c=client, n=wanted: info(c, "stats")["evicted_keys"] == str(n))
+
+
 if __name__ == "__main__":
     main()
