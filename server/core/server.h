@@ -257,6 +257,11 @@ struct shutdown {
 
 enum shared_count { SHARED_EXPIRED_KEYS, SHARED_EXPIRED_FIELDS, SHARED_EVICTED_KEYS, SHARED_COUNTS };
 
+struct shared_member {
+    uint64_t confirmed; /* the last of this node's changes of settings that it has */
+    uint64_t hold_until_ns; /* when its CLIENT PAUSE stops holding expiry */
+};
+
 struct server {
     struct server_config config;
     struct io io;
@@ -330,7 +335,7 @@ struct server {
     struct {
         uint64_t versions[SHARED_SETTINGS]; /* time in ms << 16 | member; 0: never set */
         uint64_t changes, resend_ns;
-        ARRAY(uint64_t) confirmed; /* by member: the last of this node's changes that it has */
+        ARRAY(struct shared_member) members; /* by number */
         struct list setters; /* clients whose CONFIG SET waits for that */
         uint64_t told[SHARED_COUNTS]; /* of this node's own counts */
         uint64_t added[SHARED_COUNTS]; /* by other members, less all before a reset */

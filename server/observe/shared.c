@@ -64,6 +64,14 @@ static bool is_live_other(const struct node *node, uint32_t number)
         node_member_state(node, (uint16_t)number, &load) <= NODE_STATE_SUSPECT;
 }
 
+/* NULL: no memory. */
+static struct shared_member *member_of(struct server *server, uint16_t number)
+{
+    while (server->shared.members.count <= number && ARRAY_ROOM(&server->shared.members, 1))
+        server->shared.members.at[server->shared.members.count++] = (struct shared_member){0};
+    return number < server->shared.members.count ? &server->shared.members.at[number] : NULL;
+}
+
 /* ---- settings ---- */
 
 static void send_settings(struct server *server, uint16_t to, uint8_t type, uint64_t changes)
@@ -94,8 +102,8 @@ static bool has_unconfirmed(struct server *server, bool sends)
 {
     bool found = false;
     for (uint32_t number = 1; number <= node_joined(server->node); number++) {
-        bool has_them = number < server->shared.confirmed.count &&
-            server->shared.confirmed.at[number] == changes_of(server);
+        bool has_them = number < server->shared.members.count &&
+            server->shared.members.at[number].confirmed == changes_of(server);
         if (has_them || !is_live_other(server->node, number)) continue;
         if (sends) send_settings(server, (uint16_t)number, SETTINGS, changes_of(server));
         found = true;
@@ -150,14 +158,6 @@ static void take_settings(struct server *server, uint16_t from, struct codec_rea
         log_info("a setting was changed by CONFIG SET on another member", "%s=%lld member=%u",
             settings[i].name, (long long)value, from);
     }
-}
-
-/* Without memory the member is asked again. */
-static void note_confirmed(struct server *server, uint16_t number, uint64_t changes)
-{
-    while (server->shared.confirmed.count <= number && ARRAY_ROOM(&server->shared.confirmed, 1))
-        server->shared.confirmed.at[server->shared.confirmed.count++] = 0;
-    if (number < server->shared.confirmed.count) server->shared.confirmed.at[number] = changes;
 }
 
 /* ---- a CONFIG SET that waits ---- */
@@ -246,11 +246,19 @@ static void tell_counts(struct server *server)
     if (has_news) tell_others(server, bytes_of(body, sizeof body));
 }
 
-/* Of several pauses at a time, the last change counts. */
-static void hold_expiry(struct server *server, uint64_t ns)
+/* Expiry is held until the last of the members' pauses ends. */
+static void hold_expiry(struct server *server, uint16_t number, uint64_t ns)
 {
+    struct shared_member *member = member_of(server, number);
+    uint64_t until_ns = 0;
+    if (member == NULL) return;
     if (!node_alone(server->node) && ns > HOLD_S_MAX * SECOND) ns = HOLD_S_MAX * SECOND;
-    node_hold_expiry(server->node, ns == 0 ? 0 : server_clock_ns(server) + ns);
+    member->hold_until_ns = ns == 0 ? 0 : server_clock_ns(server) + ns;
+    for (size_t i = 0; i < server->shared.members.count; i++) {
+        member = &server->shared.members.at[i];
+        if (member->hold_until_ns > until_ns) until_ns = member->hold_until_ns;
+    }
+    node_hold_expiry(server->node, until_ns);
 }
 
 void shared_hold_expiry(struct server *server)
@@ -262,7 +270,7 @@ void shared_hold_expiry(struct server *server)
     codec_put_u8(&body, HOLD);
     codec_put_u64(&body, ns);
     tell_others(server, buffer_view(&body));
-    hold_expiry(server, ns);
+    hold_expiry(server, node_number(server->node), ns);
 }
 
 /* ---- events ---- */
@@ -278,14 +286,15 @@ static void on_message(struct op_host *host, uint16_t from, struct bytes message
         return;
     }
     uint64_t number = codec_get_u64(&reader);
-    if (type == HOLD) hold_expiry(server, number);
+    if (type == HOLD) hold_expiry(server, from, number);
     if (reader.failed || (type != SETTINGS && type != CONFIRM)) return;
     take_settings(server, from, &reader);
     if (type == SETTINGS) {
         send_settings(server, from, CONFIRM, number);
         return;
     }
-    note_confirmed(server, from, number);
+    struct shared_member *member = member_of(server, from);
+    if (member != NULL) member->confirmed = number; /* else it is asked again */
     if (server->shared.setters.count > 0 && !has_unconfirmed(server, false)) wake_setters(server);
 }
 
@@ -308,5 +317,5 @@ struct module shared_module = {.ending = on_ending,
 
 void shared_close(struct server *server)
 {
-    free(server->shared.confirmed.at);
+    free(server->shared.members.at);
 }

@@ -108,7 +108,7 @@ def check_statistics(cluster: Cluster) -> None:
 def test_a_command_counts_once_at_the_node_of_its_client() -> None:
     with Cluster(args=KEEP_LEADER, ranges=1) as cluster:
         check_statistics(cluster)
-        _, follower, _ = roles(cluster)
+        leader, follower, other = roles(cluster)
         client = follower.client()
         client.must("CONFIG", "SET", "slowlog-us", "5ms", "latency-monitor-threshold", 5)
         client.must("EVAL", "for i = 1, 5e6 do end", 1, "k")
@@ -116,6 +116,8 @@ def test_a_command_counts_once_at_the_node_of_its_client() -> None:
         check(entry[3][0] == b"EVAL" and entry[2] >= 5000, entry)
         check(b"command" in [event[0] for event in client.must("LATENCY", "LATEST")])
         client.must_all([("SET", "brief", 1, "PX", 500), ("CLIENT", "PAUSE", 60000, "WRITE")])
+        for node in (leader, other):
+            node.client().must_all([("CLIENT", "PAUSE", 60000, "WRITE"), ("CLIENT", "UNPAUSE")])
         eventually(lambda: client.must("GET", "brief") is None)
         time.sleep(0.25)  # two rounds of expiry
         expect(info(client, "stats")["expired_keys"], "0")
