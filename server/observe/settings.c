@@ -239,7 +239,7 @@ void setting_change(struct server *server, struct setting *setting, struct bytes
     ASSERT(valid);
     setting->asked = NULL;
     if (is_in_force(server, setting, &parsed)) return;
-    log_info("a setting was changed until the node stops", "%s=%s", name, parsed.text);
+    log_info("a setting was changed by CONFIG SET", "%s=%s", name, parsed.text);
     if (setting->room != NULL) memcpy(setting->room, parsed.text, sizeof parsed.text);
     option_store(setting->spec, &parsed, value.size > 0 ? setting->room : NULL, &server->config);
     settings_update_copies(server);

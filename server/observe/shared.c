@@ -119,6 +119,8 @@ static void note_change(struct server *server)
 
 bool shared_note_setting(struct server *server, const void *field)
 {
+    /* with a version, the change would spread when the last member is upgraded */
+    if (!node_alone(server->node) && !has_others(server)) return false;
     for (size_t i = 0; i < SHARED_SETTINGS; i++) {
         if (field != (const uint8_t *)server + settings[i].offset) continue;
         uint64_t *version = &server->shared.versions[i];

@@ -504,7 +504,7 @@ static void run_config_set(struct call *call)
 static void run_config_rewrite(struct call *call)
 {
     reply_error(call,
-        "changes by CONFIG SET last until the node stops; to keep one, put it into the "
+        "changes by CONFIG SET are not stored; to keep one, put it into the "
         "configuration file, or give it as a flag at the next start");
 }
 
@@ -722,7 +722,7 @@ const struct command commands_server[] = {
     {"config|resetstat", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_config_resetstat, "",
         "2.0.0", "O(1)", "Reset the stats returned by INFO"},
     {"config|rewrite", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_config_rewrite, "", "2.8.0",
-        "O(1)", "Refused: a change by CONFIG SET lasts until the node stops"},
+        "O(1)", "Refused: a change by CONFIG SET is not stored"},
     {"config|set", -4, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_config_set,
         "setting value [setting value]...", "2.0.0",
         "O(N) when N is the number of configuration parameters provided",

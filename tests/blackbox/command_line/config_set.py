@@ -61,7 +61,7 @@ def test_each_setting_changes_or_names_its_flag():
         check([get(client, name) for name in redis] == ["20", "1073741824", "300", "debug", "70", "2", "0"])
         client.must("CONFIG", "SET", "loglevel", "warning", "lua-time-limit", 50, "maxclients", 21)
         check([get(client, name) for name in ("log-level", "script-timeout", "connections")] == ["warn", "100ms", "21"])
-        check("until the node stops" in str(client.cmd("CONFIG", "REWRITE")))
+        check("are not stored" in str(client.cmd("CONFIG", "REWRITE")))
         check(get(node.restart().client(), "connections") != "21")
 
 
