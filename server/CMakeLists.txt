@@ -1,6 +1,6 @@
 layer(server_http_parse SOURCES http/parse.c USES base)
 layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c loop/tls.c loop/gate.c loop/io_threads.c USES tls PkgConfig::URING)
-layer(server_core SOURCES core/auth.c core/clients.c core/converter.c core/heap.c core/redact.c core/share.c core/tls.c
+layer(server_core SOURCES core/auth.c core/clients.c core/converter.c core/heap.c core/share.c core/tls.c
   USES exec_dispatch server_loop PkgConfig::SODIUM)
 layer(server_config SOURCES config/config.c config/config_file.c config/machine.c config/paths.c USES cluster_map)
 layer(server_security SOURCES security/audit.c security/audit_commands.c security/audit_sink.c

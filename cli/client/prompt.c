@@ -11,8 +11,8 @@
 #include "cli/client/prompt_editor.h"
 #include "cli/client/prompt_help.h"
 #include "cli/client/prompt_session.h"
+#include "exec/call/redact.h"
 #include "resp/resp.h"
-#include "server/core/redact.h"
 #include "server/server.h"
 
 /* duramen cli: commands from the command line, from a pipe, or from a person. */

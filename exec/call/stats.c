@@ -4,6 +4,7 @@
 
 #include "base/units.h"
 #include "cluster/node/level.h"
+#include "exec/call/redact.h"
 #include "exec/wire/wire.h"
 
 /* Each record is a u8 type and its fields. Commands go by name, because two releases number their rows differently.
@@ -40,20 +41,24 @@ struct uncounted_command {
     uint8_t arguments[];
 };
 
-void stats_put_arguments(struct buffer *out, uint32_t argc, const struct bytes *argv)
+void stats_put_arguments(struct buffer *out, const struct call *call)
 {
+    uint32_t argc = call->argc;
     for (uint32_t i = 0; i < argc && i < STATS_ARGUMENTS; i++) {
+        struct bytes argument = command_has(call->command, COMMAND_KEYS)
+            ? call->argv[i]
+            : redact_argument(call->command->name, call->argv, i, false);
         bool ends = argc > STATS_ARGUMENTS && i == STATS_ARGUMENTS - 1;
-        if (!ends && argv[i].size <= STATS_ARGUMENT_SIZE) {
-            codec_put_text(out, argv[i]);
+        if (!ends && argument.size <= STATS_ARGUMENT_SIZE) {
+            codec_put_text(out, argument);
             continue;
         }
         struct buffer text = BUFFER_ON_STACK(STATS_ARGUMENT_SIZE + 48);
         if (ends) {
             buffer_printf(&text, "... (%u more arguments)", argc - i);
         } else {
-            codec_put_bytes(&text, bytes_of(argv[i].at, STATS_ARGUMENT_SIZE));
-            buffer_printf(&text, "... (%zu more bytes)", argv[i].size - STATS_ARGUMENT_SIZE);
+            codec_put_bytes(&text, bytes_of(argument.at, STATS_ARGUMENT_SIZE));
+            buffer_printf(&text, "... (%zu more bytes)", argument.size - STATS_ARGUMENT_SIZE);
         }
         codec_put_text(out, buffer_view(&text));
     }
@@ -155,7 +160,7 @@ void stats_begin(const struct call *call)
     struct buffer arguments = buffer_fixed(room, sizeof room);
     if (call->host->stats == NULL) return;
     free(client->uncounted);
-    stats_put_arguments(&arguments, call->argc, call->argv);
+    stats_put_arguments(&arguments, call);
     client->uncounted = malloc(sizeof *client->uncounted + arguments.size);
     if (client->uncounted == NULL) return;
     *client->uncounted =
@@ -249,11 +254,10 @@ void recorder_flush(struct stats_recorder *recorder)
     recorder->sums = NULL;
 }
 
-/* The commands that have a password among their arguments never run for another node's client. */
 static void put_slow(struct buffer *out, const struct call *call, uint64_t spent_ns)
 {
     struct buffer arguments = BUFFER_ON_STACK(STATS_ARGUMENTS_BYTES);
-    stats_put_arguments(&arguments, call->argc, call->argv);
+    stats_put_arguments(&arguments, call);
     codec_put_u8(out, SLOW);
     codec_put_u64(out, spent_ns / 1000);
     codec_put_text(out, buffer_view(&arguments));

@@ -30,8 +30,8 @@ struct stats_sink {
 
 /* The slow log shortens commands as Redis does. */
 enum { STATS_ARGUMENTS = 32, STATS_ARGUMENT_SIZE = 128, STATS_ARGUMENTS_BYTES = 32 * 192 };
-/* Appends the shortened arguments as texts, in at most STATS_ARGUMENTS_BYTES. Reads at most STATS_ARGUMENTS of them. */
-void stats_put_arguments(struct buffer *out, uint32_t argc, const struct bytes *argv);
+/* Appends the shortened arguments as texts, without passwords, in at most STATS_ARGUMENTS_BYTES. */
+void stats_put_arguments(struct buffer *out, const struct call *call);
 /* Returns whether the reply that begins at `before` is an error. */
 static inline bool stats_is_error(const struct buffer *out, size_t before)
 {

@@ -63,7 +63,7 @@ struct gather *gather_new(const struct call *call)
     uint32_t count = keys.count;
     uint8_t room[STATS_ARGUMENTS_BYTES];
     struct buffer arguments = buffer_fixed(room, sizeof room);
-    stats_put_arguments(&arguments, call->argc, call->argv);
+    stats_put_arguments(&arguments, call);
     struct gather *gather = calloc(1,
         sizeof *gather + count * sizeof *gather->keys + ranges * sizeof *gather->parts +
             arguments.size);

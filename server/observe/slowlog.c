@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "exec/call/stats.h"
-#include "server/core/redact.h"
 
 void slowlog_trim(struct server *server, uint32_t most)
 {
@@ -46,10 +45,7 @@ void slowlog_add(
 
 void slowlog_record(struct server *server, const struct call *call, uint64_t duration_us)
 {
-    struct bytes argv[STATS_ARGUMENTS];
     struct buffer arguments = BUFFER_ON_STACK(STATS_ARGUMENTS_BYTES);
-    for (uint32_t i = 0; i < call->argc && i < STATS_ARGUMENTS; i++)
-        argv[i] = redact_argument(call->command->name, call->argv, i, false);
-    stats_put_arguments(&arguments, call->argc, argv);
+    stats_put_arguments(&arguments, call);
     slowlog_add(server, call->client, duration_us, buffer_view(&arguments));
 }

@@ -1,9 +1,9 @@
 
 #include "base/escape.h"
+#include "exec/call/redact.h"
 #include "exec/call/waiter.h"
 #include "modules/acl/rights.h"
 #include "modules/pubsub/messages.h"
-#include "server/core/redact.h"
 #include "server/observe/activity.h"
 #include "server/redis/command.h"
 

@@ -2,10 +2,10 @@
 
 #include <stdlib.h>
 
+#include "exec/call/redact.h"
 #include "exec/dispatch/transaction.h"
 #include "modules/acl/users.h"
 #include "resp/reply.h"
-#include "server/core/redact.h"
 
 enum { ALL_WORDS = 1 << 20, WORD_MAX = 256 };
 

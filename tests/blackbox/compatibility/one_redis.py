@@ -115,6 +115,13 @@ def test_a_command_counts_once_at_the_node_of_its_client() -> None:
         entry = client.must("SLOWLOG", "GET", 1)[0]
         check(entry[3][0] == b"EVAL" and entry[2] >= 5000, entry)
         check(b"command" in [event[0] for event in client.must("LATENCY", "LATEST")])
+        for each in (leader.client(), client):
+            each.must("CONFIG", "SET", "slowlog-log-slower-than", 0)
+            each.cmd("DURAMEN.ONCE", "t", 1, "AUTH", "secret")
+            each.cmd("DURAMEN.ONCE", "t", 2, "FENCE", 1, "HELLO", 2, "AUTH", "user", "secret")
+            each.must("DURAMEN.ONCE", "t", 3, "SET", "auth", "shown")
+            log = str(each.must("SLOWLOG", "GET"))
+            check("secret" not in log and "shown" in log, log)
         client.must_all([("SET", "brief", 1, "PX", 500), ("CLIENT", "PAUSE", 60000, "WRITE")])
         for node in (leader, other):
             node.client().must_all([("CLIENT", "PAUSE", 60000, "WRITE"), ("CLIENT", "UNPAUSE")])

@@ -1,10 +1,10 @@
-#ifndef SERVER_CORE_REDACT_H
-#define SERVER_CORE_REDACT_H
+#ifndef EXEC_CALL_REDACT_H
+#define EXEC_CALL_REDACT_H
 
 #include "base/bytes.h"
 
 /* Finds the arguments of a command that may be passwords: for the slow log, MONITOR, the audit log and the prompt's
- * history. Pure. */
+ * history. */
 
 /* `command` is the name in the command table, such as "acl|setuser". `accepted`: the command is shown only if the node
  * has accepted it, so every password in it has its marker. */
