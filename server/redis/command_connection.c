@@ -413,19 +413,26 @@ static void run_client_reply(struct call *call)
     }
 }
 
-/* NO-EVICT has the variant SESSION_NO_EVICT, and NO-TOUCH none. No client is evicted anyway. */
-static void run_client_switch(struct call *call)
+/* Replies to an ON or OFF. Returns the new state, which after a syntax error is the old one. */
+static bool take_switch(struct call *call, bool was_on)
+{
+    bool on = argument_is(call->argv[2], "on"), is_valid = on || argument_is(call->argv[2], "off");
+    (is_valid ? reply_ok : reply_syntax_error)(call);
+    return is_valid ? on : was_on;
+}
+
+/* No client is evicted anyway. */
+static void run_client_no_evict(struct call *call)
 {
     struct session *session = call_session(call);
-    bool on = argument_is(call->argv[2], "on");
-    if (!on && !argument_is(call->argv[2], "off")) {
-        reply_syntax_error(call);
-        return;
-    }
-    if (call->command->variant == 0) session->client.no_touch = on;
-    session->flags &= ~call->command->variant;
-    if (on) session->flags |= call->command->variant;
-    reply_ok(call);
+    bool on = take_switch(call, (session->flags & SESSION_NO_EVICT) != 0);
+    session->flags &= ~(uint32_t)SESSION_NO_EVICT;
+    if (on) session->flags |= SESSION_NO_EVICT;
+}
+
+static void run_client_no_touch(struct call *call)
+{
+    call->client->no_touch = take_switch(call, call->client->no_touch);
 }
 
 /* No client is redirected because of this: the node forwards its commands. */
@@ -449,9 +456,9 @@ const struct command commands_connection[] = {
     {HELP_ROW("client|help", "5.0.0")},
     {"client|id", 2, COMMAND_LOADING, NO_KEYS, run_client_id, "", "5.0.0", "O(1)",
         "Returns the client ID for the current connection"},
-    {"client|no-evict", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_switch, "ON|OFF",
-        "7.0.0", "O(1)", "Accepted: clients are never evicted", .variant = SESSION_NO_EVICT},
-    {"client|no-touch", 3, COMMAND_LOADING, NO_KEYS, run_client_switch, "ON|OFF", "7.2.0", "O(1)",
+    {"client|no-evict", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_no_evict, "ON|OFF",
+        "7.0.0", "O(1)", "Accepted: clients are never evicted"},
+    {"client|no-touch", 3, COMMAND_LOADING, NO_KEYS, run_client_no_touch, "ON|OFF", "7.2.0", "O(1)",
         "Do not count the reads of this connection for eviction"},
     /* what it does to EXEC's one reply nobody could say */
     {"client|reply", 3, COMMAND_LOADING | COMMAND_NO_MULTI | COMMAND_SETS_STATE, NO_KEYS,

@@ -21,7 +21,7 @@ enum session_flags {
     SESSION_ENDED = 2048, /* the peer sends no more: closed once it has its replies */
     SESSION_RUNNING = 4096, /* run_input() is on the stack */
     SESSION_READS_AHEAD = 8192, /* the client reads no reply until it has sent its whole pipeline */
-    SESSION_NO_EVICT = 1 << 17, /* these three are only shown by CLIENT LIST */
+    SESSION_NO_EVICT = 1 << 17, /* only shown by CLIENT LIST, like the next */
     SESSION_TAKES_REDIRECT = 1 << 19,
     SESSION_RDB_ONLY = 1 << 20, /* REPLCONF rdb-only: it expects no replication stream */
     SESSION_GAVE_UP =
