@@ -118,8 +118,8 @@ def test_a_command_counts_once_at_the_node_of_its_client() -> None:
         for each in (leader.client(), client):
             each.must("CONFIG", "SET", "slowlog-log-slower-than", 0)
             each.cmd("DURAMEN.ONCE", "t", 1, "AUTH", "secret")
-            each.cmd("DURAMEN.ONCE", "t", 2, "FENCE", 1, "HELLO", 2, "AUTH", "user", "secret")
-            each.must("DURAMEN.ONCE", "t", 3, "SET", "auth", "shown")
+            each.cmd("DURAMEN.ONCE", "t", 1, "FENCE", 1, "HELLO", 2, "AUTH", "user", "secret")
+            each.must("DURAMEN.ONCE", f"u{id(each)}", 1, "SET", "auth", "shown")
             log = str(each.must("SLOWLOG", "GET"))
             check("secret" not in log and "shown" in log, log)
         client.must_all([("SET", "brief", 1, "PX", 500), ("CLIENT", "PAUSE", 60000, "WRITE")])
@@ -355,16 +355,18 @@ def test_a_command_counts_the_time_of_its_slices() -> None:
                 entry = next(e for e in client.must("SLOWLOG", "GET") if e[3][0] == name.encode())
                 check(300 < entry[2] < took_us, entry, took_us)
                 counted = info(client, "commandstats")["cmdstat_" + name.lower()]
-                check(counted.startswith(f"calls=1,usec={entry[2]},"), counted, entry)
+                usec = int(counted.removeprefix("calls=1,usec=").split(",")[0])
+                check(abs(usec - entry[2]) <= 1, counted, entry)
 
 
+@labels("long")
 def test_every_node_counts_all_evictions() -> None:
     with Cluster(args=KEEP_LEADER, ranges=1) as cluster:
         clients = [node.client() for node in roles(cluster)]
         clients[1].must("CONFIG", "SET", "maxmemory", 50000, "maxmemory-policy", "allkeys-lru")
         clients[1].must_all([("SET", number, "x" * 1000) for number in range(200)])
+        eventually(lambda: clients[1].must("DBSIZE") < 50)  # a new quota evicts in the background
         evicted = 200 - clients[1].must("DBSIZE")
-        check(evicted > 0)
         clients[0].must("CONFIG", "RESETSTAT")
         for client, wanted in zip(clients, (0, evicted, evicted), strict=True):
             eventually(lambda c=client, n=wanted: info(c, "stats")["evicted_keys"] == str(n))

@@ -94,6 +94,26 @@ def test_one_old_member() -> None:
     check_mixed([released(PREVIOUS), DURAMEN, DURAMEN])
 
 
+def test_a_setting_of_a_mixed_cluster_stays_on_its_node() -> None:
+    with Cluster(0, ranges=1, settle=False) as cluster:
+        for program in (released(PREVIOUS), DURAMEN, DURAMEN):
+            node = cluster.add(start=False)
+            node.program = program
+            node.start()
+        cluster.settle()
+        setter, other = cluster.client(1), cluster.client(2)
+        setter.must("CONFIG", "SET", "set-max-intset-entries", 7)
+        cluster[0].program = DURAMEN
+        cluster[0].restart()
+
+        def is_shared() -> bool:
+            setter.must("CONFIG", "SET", "set-max-listpack-value", 9)
+            return bool(other.must("CONFIG", "GET", "set-max-listpack-value")[1] == b"9")
+
+        eventually(is_shared)
+        check(other.must("CONFIG", "GET", "set-max-intset-entries")[1] == b"512")
+
+
 def test_its_commands_operate_a_new_cluster() -> None:
     program = released(PREVIOUS)
     with Cluster(4, ranges=4) as cluster:
