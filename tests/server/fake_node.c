@@ -275,6 +275,7 @@ void fake_node_answer(struct node *node, struct op_host *host, enum node_outcome
         ASSERT(done || execution.awaits != 0);
         if (!done) outcome = NODE_UNAVAILABLE;
         node->serves[request->range] = served;
+        buffer_deinit(&execution.stats);
     }
     request->done(request, outcome, buffer_view(&reply));
     buffer_deinit(&reply);

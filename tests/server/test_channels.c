@@ -155,6 +155,7 @@ Test(channels, a_leader_leaves_a_script_s_messages_to_the_node_of_its_client)
         node->serves[execution.range] = true;
         cr_assert(op_execute(&fixture->server.op, &execution));
         node->serves[execution.range] = false;
+        buffer_deinit(&execution.stats);
         turn();
         EXPECT(subscriber, "");
         fake_node_reply(node, buffer_view(&reply));

@@ -185,9 +185,12 @@ void link_take_records(struct pubsub *pubsub, struct link *link)
         struct ordered_record ordered;
         bool is_ordered = size > 0 && size <= RECORD_MAX && bytes.at[0] == RECORD_ORDERED &&
             record_get_ordered(bytes, &ordered);
-        bool is_tired = pubsub->work > TURN_WORK && !pubsub->is_giving_up;
+        /* nothing would hold back the writers whose events fill this node's own link */
+        bool is_tired = pubsub->work > TURN_WORK && !pubsub->is_giving_up && link != pubsub->own;
         /* a script's reply arrives right behind its messages, and its client expects the reply first */
-        bool is_early = is_ordered && !pubsub->is_in_turn && link != pubsub->own;
+        bool is_early = is_ordered &&
+            (ordered.role == ORDER_ORIGINAL || ordered.role == ORDER_COPY) && !pubsub->is_in_turn &&
+            link != pubsub->own;
         if (is_tired || is_early || (is_ordered && order_stalls(pubsub, link, &ordered))) {
             link->behind = true;
             taken -= rest.size;

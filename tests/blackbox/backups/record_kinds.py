@@ -158,6 +158,7 @@ def planted() -> list[Entry]:
              "MIGRATION_BUCKET", "NODE_CHARGE_BUCKETS", "NODE_VERTEX_BUCKETS", "NODE_HOME_BUCKETS", "NODE_SIZE_BUCKETS"]
     return [Entry(2, NUMBERS[kind], mark(kind), struct.pack("<Q", 7)) for kind in plain] + [
         Entry(0, 1, b"placement", b"only a cluster has one"),
+        Entry(0, 1, b"master", struct.pack("<HQ", 2, 5)),
         Entry(2, NUMBERS["OWN_LANE_BUCKET"], b"o" + struct.pack(">HQ", RANGES + 1, 1), in_transit),
         Entry(2, NUMBERS["JOB_WAITING_BUCKET"], b"{a}JOB_WAITING_BUCKET", struct.pack("<BH8x", 1, 3), expires_ms=FAR)]
 
