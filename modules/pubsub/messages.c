@@ -488,7 +488,7 @@ static void on_ending(struct op_host *host)
     if (messages_of(host) != NULL) pubsub_flush(messages_of(host)->pubsub);
 }
 
-static bool has_spread(const struct op_host *host)
+static bool is_flushed(const struct op_host *host)
 {
     return messages_of(host) == NULL || pubsub_is_flushed(messages_of(host)->pubsub);
 }
@@ -507,7 +507,7 @@ struct module pubsub_module = {.turn = messages_turn,
     .tickets = outbox_tickets,
     .ending = on_ending,
     .close = messages_close,
-    .has_spread = has_spread,
+    .has_spread = is_flushed,
     .message = on_message,
     .message_first = PUBSUB_WORD,
     .message_last = PUBSUB_WORD,

@@ -29,8 +29,7 @@ struct led_range {
 /* Of one node: messages_of(). */
 struct messages {
     struct pubsub *pubsub;
-    struct pubsub
-        *sentinel; /* the subscriptions of the Sentinel port, which no other node learns */
+    struct pubsub *sentinel; /* for the Sentinel port; it has no peers */
     uint32_t classes; /* notify-keyspace-events */
     struct list withheld; /* listeners whose changes other nodes have yet to confirm */
     struct list leavers; /* whose clients are gone, but not yet all their subscriptions */

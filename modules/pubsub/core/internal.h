@@ -14,6 +14,8 @@ struct sequence {
     struct pubsub_position given_up; /* up to here, messages that still come are too late */
     struct pubsub_position delivered; /* the last message of a range */
     struct pubsub_position published; /* this node's last pubsub_pass() in a range */
+    struct pubsub_position copied; /* this node's last copy in a range, */
+    uint64_t copied_ns; /* and when it was published */
 };
 
 /* `message` has a kind, channel and payload if the role is that of a message. */
@@ -189,6 +191,8 @@ void order_turn(struct pubsub *pubsub);
 void order_peer_restarted(struct pubsub *pubsub, uint16_t number);
 /* All interests of the peer have arrived. It was sent no originals so far, so it is told to use the copies. */
 void order_peer_known(struct pubsub *pubsub, struct link *link);
+/* This node has published a copy, which order_peer_known() must make up for. */
+void order_note_copy(struct pubsub *pubsub, struct pubsub_position position);
 /* Writes a record without a message to all links. `skips_receivers`: not to those that got the last message. */
 void order_tell(struct pubsub *pubsub, enum order_role role, struct pubsub_position position,
     bool skips_receivers);

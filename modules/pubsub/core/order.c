@@ -23,6 +23,8 @@
 #define AWAY_NS (250 * MILLISECOND)
 /* For a node whose link is stalled too. That stall should end first. */
 #define STALLED_NS (3 * REACHED_NS)
+/* A link keeps an original for a node that is cut off for this long. */
+#define COPIED_NS (30000 * MILLISECOND)
 
 enum { OWN_QUEUE_MAX = 64 << 20 };
 
@@ -125,7 +127,21 @@ void order_peer_known(struct pubsub *pubsub, struct link *link)
         record.position.node = 0;
         if (record.position.count != 0 && record.position.count != PUBSUB_TERM_END)
             record_put_ordered(link, &record);
+        /* the peer got no copy that would keep this node's next messages behind an original on its way */
+        const struct sequence *sequence = &pubsub->ranges.at[i];
+        record = (struct ordered_record){.role = ORDER_AFTER, .position = sequence->copied};
+        if (sequence->copied.count != 0 &&
+            pubsub->config.now_ns(pubsub->config.ctx) - sequence->copied_ns < COPIED_NS)
+            record_put_ordered(link, &record);
     }
+}
+
+void order_note_copy(struct pubsub *pubsub, struct pubsub_position position)
+{
+    struct sequence *sequence = sequence_of(pubsub, position);
+    if (sequence == NULL) return;
+    if (is_before(sequence->copied, position)) sequence->copied = position;
+    sequence->copied_ns = pubsub->config.now_ns(pubsub->config.ctx);
 }
 
 /* Takes records from all links, until each is empty or stalled, or the turn's time is over. */

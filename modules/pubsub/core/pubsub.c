@@ -231,6 +231,7 @@ void pubsub_publish_at(struct pubsub *pubsub, enum order_role role, struct pubsu
     if (role != ORDER_COPY) return;
     /* nodes without the copy wait for the original too: the leader may know of a new subscriber there */
     pubsub->is_unmarked = true;
+    order_note_copy(pubsub, position);
     order_tell(pubsub, ORDER_AFTER, position, true);
 }
 
