@@ -38,6 +38,8 @@ struct sent {
     bool acknowledged, refused;
     uint32_t session;
     uint64_t sent_ns, counter;
+    uint64_t
+        trouble_ns; /* the network had been in trouble since then when it was sent; 0: it was not */
 };
 
 struct received {
@@ -62,6 +64,7 @@ struct message_actors {
         unsigned queued; /* replies to MULTI and its commands so far */
     } at[ACTORS];
     uint64_t finishing_ns;
+    uint64_t resets, trouble_began_ns, troubled_ns; /* of the network */
 };
 
 static void *open_messages(struct sim_cluster *cluster)
@@ -100,6 +103,8 @@ static void publish(struct actor *actor)
     ASSERT(added != NULL);
     *added = (struct sent){
         .way = way, .session = all->at[actor->which].session, .sent_ns = actor->cluster->now_ns};
+    if (added->sent_ns - all->troubled_ns < SETTLE_MS * MILLISECOND)
+        added->trouble_ns = all->trouble_began_ns;
     if (scripts[way] != NULL) {
         actor_send(actor, (const char *[]){"EVAL", scripts[way], "2", "counter", name, NULL});
         return;
@@ -116,6 +121,12 @@ static void publish(struct actor *actor)
 static void act(struct actor *actor)
 {
     struct message_actors *all = actor->state;
+    uint64_t now_ns = actor->cluster->now_ns;
+    if (network_has_trouble(actor->cluster, &all->resets)) {
+        if (all->troubled_ns == 0 || now_ns - all->troubled_ns >= SETTLE_MS * MILLISECOND)
+            all->trouble_began_ns = now_ns;
+        all->troubled_ns = now_ns;
+    }
     /* a server has its pub/sub state before it takes clients */
     if (all->finishing_ns != 0 || messages_of(&actor->cluster->machines[actor->machine].op) == NULL)
         return;
@@ -284,6 +295,10 @@ static const char *check_losses(const struct sim_cluster *cluster, const struct 
         if (cluster->nemesis.scenario.planned && (is_known || message->way != WAY_PLAIN) &&
             outlasts(subscriber, message->sent_ns, SETTLE_MS))
             return "or its event was lost without a fault";
+        /* the leader counts the subscribers, and may not have learnt of one that came during a partition */
+        if (message->way != WAY_PLAIN && message->trouble_ns != 0 &&
+            subscriber->subscribed_ns >= message->trouble_ns)
+            continue;
         if (is_known && !arrived[i].message && i < span->end &&
             outlasts(subscriber, message->sent_ns, KEPT_MS) &&
             outlasts(&all->sessions.at[message->session], message->sent_ns, KEPT_MS))
