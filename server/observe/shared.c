@@ -17,7 +17,7 @@
  * would store them, which CONFIG SET does not do, and would need a majority.
  *
  *   SETTINGS, CONFIRM  u8 word, u8 type, u64 changes of the node that asks, n * {text name, u64 version, u64 value}
- *   COUNTS             u8 word, u8 type, u64 for each enum shared_count: its growth since the sender's last such message
+ *   COUNTS             u8 word, u8 type, u64 for each enum shared_count: its growth since the sender's last COUNTS
  *   HOLD               u8 word, u8 type, u64 ns for which expired keys are kept */
 
 enum { SETTINGS = 1, CONFIRM, COUNTS, HOLD };
