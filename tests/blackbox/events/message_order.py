@@ -191,7 +191,8 @@ def test_a_leader_that_stops_dies_or_hangs_loses_no_message_of_other_nodes() -> 
 def test_a_transaction_counts_its_own_subscription() -> None:
     with Cluster(2, ranges=4, args=KEEP_LEADER) as cluster:
         for node in cluster:
-            replies = node.client().pipeline([("MULTI",), ("SET", "k", 1), ("SUBSCRIBE", node.name), ("PUBLISH", node.name, "x"), ("EXEC",)])
+            commands = [("MULTI",), ("SET", "k", 1), ("SUBSCRIBE", node.name), ("PUBLISH", node.name, "x"), ("EXEC",)]
+            replies = node.client().pipeline(commands)
             check(replies[-1][-1] == 1, replies)
 
 
