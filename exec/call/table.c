@@ -138,11 +138,14 @@ static bool has_name(const struct command *command, struct bytes name)
 const struct command *command_find(struct bytes name)
 {
     static _Thread_local const struct command *last; /* a pipeline mostly repeats one command */
-    if (last != NULL && has_name(last, name)) return last;
+    static _Thread_local uint8_t spelling[COMMAND_NAME_MAX]; /* of `last`, with the client's case */
+    if (last != NULL && bytes_equal(name, bytes_of(spelling, last->name_size))) return last;
     if (name.size > COMMAND_NAME_MAX) return NULL;
     for (uint32_t slot = slot_of(name); command_index.slots[slot] != 0; slot = (slot + 1) % SLOTS) {
         const struct command *command = &command_index.commands[command_index.slots[slot] - 1];
-        if (has_name(command, name)) return last = command;
+        if (!has_name(command, name)) continue;
+        memcpy(spelling, name.at, name.size);
+        return last = command;
     }
     return NULL;
 }

@@ -343,14 +343,16 @@ void call_publish(
     struct op_host *host = call->host;
     struct messages *messages = call_messages(call);
     struct record record = {.what = (uint8_t)kind, .name = channel, .text = payload};
-    size_t most =
-        node_txn_limit(host->node) > STAGED_LEAST ? node_txn_limit(host->node) : STAGED_LEAST;
     if (messages == NULL) return;
     if (host->depth == 1 && call->client->door != NULL &&
         !is_waiting(messages, call->client->last_parcel)) {
         answer_integer(
             &call->answer, (int64_t)pubsub_publish(messages->pubsub, kind, channel, payload));
-    } else if (host->outbox.size + record_size(&record) > most) {
+        return;
+    }
+    size_t most =
+        node_txn_limit(host->node) > STAGED_LEAST ? node_txn_limit(host->node) : STAGED_LEAST;
+    if (host->outbox.size + record_size(&record) > most) {
         answer_error(&call->answer, ANSWER_TOO_LARGE,
             "a transaction or script can publish no more than %zu bytes: %s", most,
             call_txn_refusal(call));
