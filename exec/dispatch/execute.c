@@ -573,30 +573,53 @@ static bool execute_kind(struct context *context, enum forward_kind kind)
     return handler(context->host, &context->reader, context->execution);
 }
 
+/* The optional parts that precede the request in an RPC's body. A part that is absent is empty. */
+struct envelope {
+    struct bytes stats,
+        user; /* the rest of the body, from the fields of FORWARD_STATS and FORWARD_AS_USER on */
+    size_t client_size; /* of those two parts together */
+    struct bytes mark;
+    uint64_t author;
+};
+
+/* Returns the kind of the request, at whose fields the reader then stands. */
+static enum forward_kind read_envelope(struct codec_reader *reader, struct envelope *out)
+{
+    enum { USER_TEXTS = 3 };
+    size_t size = reader->rest.size;
+    *out = (struct envelope){0};
+    enum forward_kind kind = forward_get_head(reader);
+    if (kind == FORWARD_STATS) {
+        out->stats = reader->rest;
+        (void)codec_get_u32(reader);
+        out->client_size = size - reader->rest.size;
+        kind = forward_get_head(reader);
+    }
+    if (kind == FORWARD_AS_USER) {
+        out->user = reader->rest;
+        for (int i = 0; i < USER_TEXTS; i++)
+            (void)codec_get_text(reader);
+        out->client_size = size - reader->rest.size;
+        kind = forward_get_head(reader);
+    }
+    if (kind == FORWARD_AFTER) {
+        out->mark = codec_get_text(reader);
+        kind = forward_get_head(reader);
+    }
+    if (kind == FORWARD_SIGNED) {
+        out->author = codec_get_u64(reader);
+        kind = forward_get_head(reader);
+    }
+    return kind;
+}
+
 /* Replies with an error to a client's RPC that has not run. False: it is of another kind. */
 static bool refuse_request(
     struct bytes body, struct buffer *reply, enum answer_error error, const char *text)
 {
-    enum { USER_TEXTS = 3 };
     struct codec_reader reader = {.rest = body};
-    enum forward_kind kind = forward_get_head(&reader);
-    if (kind == FORWARD_STATS) {
-        (void)codec_get_u32(&reader);
-        kind = forward_get_head(&reader);
-    }
-    if (kind == FORWARD_AS_USER) {
-        for (int i = 0; i < USER_TEXTS; i++)
-            (void)codec_get_text(&reader);
-        kind = forward_get_head(&reader);
-    }
-    if (kind == FORWARD_AFTER) {
-        (void)codec_get_text(&reader);
-        kind = forward_get_head(&reader);
-    }
-    if (kind == FORWARD_SIGNED) {
-        (void)codec_get_u64(&reader);
-        kind = forward_get_head(&reader);
-    }
+    struct envelope envelope;
+    enum forward_kind kind = read_envelope(&reader, &envelope);
     switch (kind) {
     case FORWARD_COMMAND:
         answer_error(&(struct answer){.format = resp_format(codec_get_u8(&reader)), .out = reply},
@@ -637,14 +660,6 @@ static bool note_wait(struct context *context)
             execution->body, execution->reply, ANSWER_AGAIN, write_wait_text(client->write_wait));
 }
 
-/* Returns the kind that follows. */
-static enum forward_kind end_envelope(struct context *context)
-{
-    struct bytes body = context->execution->body;
-    context->envelope = bytes_of(body.at, body.size - context->reader.rest.size);
-    return forward_get_head(&context->reader);
-}
-
 static bool execute_recorded(struct context *context, enum forward_kind kind)
 {
     struct stats_recorder *recorder = context->client.recorder;
@@ -668,27 +683,23 @@ bool op_execute(struct op_host *host, struct node_execution *execution)
             .reruns = execution->reruns},
         .origin = {.kind = FROM_PEER, .bytes = execution->body.size}};
     execution->ticket = 0;
-    enum forward_kind kind = forward_get_head(&context.reader);
+    struct envelope envelope;
+    enum forward_kind kind = read_envelope(&context.reader, &envelope);
+    context.envelope = bytes_of(execution->body.at, envelope.client_size);
+    context.client.author = envelope.author;
+    execution->mark = envelope.mark;
     char address[CLIENT_PLACE_MAX];
     struct stats_recorder recorder;
-    if (kind == FORWARD_STATS) {
-        recorder_begin(&recorder, host, &context.reader, &execution->stats);
+    if (envelope.stats.at != NULL) {
+        recorder_begin(
+            &recorder, host, &(struct codec_reader){.rest = envelope.stats}, &execution->stats);
         context.client.recorder = &recorder;
         context.client.reruns.counted = 0; /* the records of earlier runs were dropped */
-        kind = end_envelope(&context);
     }
-    if (kind == FORWARD_AS_USER) {
-        enum err err = exec_hooks.get_user(&context.reader, &context.client, address);
+    if (envelope.user.at != NULL) {
+        enum err err = exec_hooks.get_user(
+            &(struct codec_reader){.rest = envelope.user}, &context.client, address);
         if (err != OK) return err != ERR_NOMEM && execution_malformed(execution);
-        kind = end_envelope(&context);
-    }
-    if (kind == FORWARD_AFTER) {
-        execution->mark = codec_get_text(&context.reader);
-        kind = forward_get_head(&context.reader);
-    }
-    if (kind == FORWARD_SIGNED) {
-        context.client.author = codec_get_u64(&context.reader);
-        kind = forward_get_head(&context.reader);
     }
     bool done = (context.client.recorder != NULL ? execute_recorded : execute_kind)(&context, kind);
     if (!done) done = note_wait(&context);

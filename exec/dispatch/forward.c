@@ -532,17 +532,16 @@ static bool find_publishing_bucket(const struct call *call, uint16_t *bucket_out
 {
     const struct op_client *client = call->client;
     const struct queued_command *first = client->multi.first;
+    if (!transaction_has(client, COMMAND_PUBLISHES)) return false;
     /* below LEVEL_PROGRAMS either PUBLISH fails anywhere, or this node is still replaying the member table */
     uint16_t level = node_level(call->node);
+    if (level >= LEVEL_PROGRAMS && level < LEVEL_MESSAGE_ORDER) return false;
     /* a subscription of the same transaction must count for the PUBLISH, and is made here */
     QUEUE_EACH (client, queued) {
         if (command_has(queued->command, COMMAND_PUBSUB) &&
             command_has(queued->command, COMMAND_SUBSCRIBED))
             return false;
     }
-    if (!transaction_has(client, COMMAND_PUBLISHES) ||
-        (level >= LEVEL_PROGRAMS && level < LEVEL_MESSAGE_ORDER))
-        return false;
     while (first != NULL && !command_is_of_keys(first->command))
         first = first->next;
     if (first == NULL && client->watched == NULL) return false;
