@@ -242,6 +242,24 @@ static void name_sentinel(const struct server *server, char out[MEMBERS_ADDRESS_
     }
 }
 
+/* Takes the first IPv4 address of --peer, because a RESP port on 0.0.0.0 accepts no other kind, or else the first. */
+static void name_peer_ip(const struct server *server, char out[MEMBERS_ADDRESS_MAX])
+{
+    const struct server_config *config = &server->config;
+    if (config->advertise_peer != NULL || config->advertise_resp != NULL ||
+        address_is_off(server->peer_text) || !address_has_name(server->peer_text))
+        return;
+    const char *port = strrchr(server->peer_text, ':');
+    for (const char *at = server->peer_ips + 1; *at != '\0'; at += strspn(at, " ")) {
+        int size = (int)strcspn(at, " ");
+        bool is_ipv4 = memchr(at, ':', (size_t)size) == NULL;
+        if (is_ipv4 || out[0] == '\0')
+            snprintf(out, MEMBERS_ADDRESS_MAX, is_ipv4 ? "%.*s%s" : "[%.*s]%s", size, at, port);
+        if (is_ipv4) return;
+        at += size;
+    }
+}
+
 void peer_name_addresses(struct server *server)
 {
     const struct server_config *config = &server->config;
@@ -259,6 +277,7 @@ void peer_name_addresses(struct server *server)
     advertise(server, config->advertise_resp, resp, out->resp, out->tls_resp);
     advertise(server, config->advertise_http, http, out->http, out->tls_http);
     name_sentinel(server, out->sentinel);
+    name_peer_ip(server, out->peer_ip);
 }
 
 const struct peer_addresses *peer_addresses(const struct server *server)

@@ -33,6 +33,8 @@ struct peer_addresses {
     char peer[MEMBERS_ADDRESS_MAX], resp[MEMBERS_ADDRESS_MAX], http[MEMBERS_ADDRESS_MAX];
     char tls_resp[MEMBERS_ADDRESS_MAX], tls_http[MEMBERS_ADDRESS_MAX];
     char sentinel[MEMBERS_ADDRESS_MAX]; /* "": none */
+    char peer_ip
+        [MEMBERS_ADDRESS_MAX]; /* `peer` by its IP address, if it has a name that no setting advertises */
 };
 /* Fills in these addresses. Call it after all ports are bound. */
 void peer_name_addresses(struct server *server);

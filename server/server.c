@@ -294,6 +294,7 @@ static struct node_config node_config_of(
         .tls_resp = peer_addresses(server)->tls_resp,
         .tls_http = peer_addresses(server)->tls_http,
         .sentinel = peer_addresses(server)->sentinel,
+        .peer_ip = peer_addresses(server)->peer_ip,
         .zone = config->zone,
         .weight = (uint16_t)config->weight,
         .replace_after_s = config->replace_after_s,

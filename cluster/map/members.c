@@ -156,12 +156,13 @@ size_t member_program_encode(const struct member *member, uint8_t *at)
     struct buffer out = put_later(at, program->lowest, program->highest, member->prepared);
     codec_put_u64(&out, member->incarnation);
     codec_put_string(&out, program->version, RELEASE_VERSION_MAX);
-    bool has_sentinel = member->sentinel[0] != '\0';
+    bool has_sentinel = member->sentinel[0] != '\0' || member->peer_ip[0] != '\0';
     if (member->tls_resp[0] != '\0' || member->tls_http[0] != '\0' || has_sentinel) {
         codec_put_string(&out, member->tls_resp, MEMBERS_TLS_MAX);
         codec_put_string(&out, member->tls_http, MEMBERS_TLS_MAX);
     }
     if (has_sentinel) codec_put_string(&out, member->sentinel, MEMBERS_ADDRESS_MAX);
+    if (member->peer_ip[0] != '\0') codec_put_string(&out, member->peer_ip, MEMBERS_ADDRESS_MAX);
     return out.size;
 }
 
@@ -169,6 +170,7 @@ size_t member_program_encode(const struct member *member, uint8_t *at)
 static void take_addresses(struct codec_reader in, struct member *member)
 {
     char resp[MEMBERS_TLS_MAX] = "", http[MEMBERS_TLS_MAX] = "", sentinel[MEMBERS_ADDRESS_MAX] = "";
+    char peer_ip[MEMBERS_ADDRESS_MAX] = "";
     get_printable(&in, sizeof resp, resp);
     get_printable(&in, sizeof http, http);
     if (in.failed) return;
@@ -176,6 +178,8 @@ static void take_addresses(struct codec_reader in, struct member *member)
     memcpy(member->tls_http, http, sizeof http);
     get_printable(&in, sizeof sentinel, sentinel);
     if (!in.failed) memcpy(member->sentinel, sentinel, sizeof sentinel);
+    get_printable(&in, sizeof peer_ip, peer_ip);
+    if (!in.failed) memcpy(member->peer_ip, peer_ip, sizeof peer_ip);
 }
 
 /* What is known of an earlier start does not hold for this one. */
@@ -200,6 +204,7 @@ static enum err apply_program(struct members *members, uint16_t number, const st
         memset(member->tls_resp, 0, MEMBERS_TLS_MAX);
         memset(member->tls_http, 0, MEMBERS_TLS_MAX);
         memset(member->sentinel, 0, MEMBERS_ADDRESS_MAX);
+        memset(member->peer_ip, 0, MEMBERS_ADDRESS_MAX);
         take_addresses(in, member);
     }
     return OK;
@@ -271,6 +276,7 @@ static enum err apply_member(struct members *members, uint16_t number, const str
         memcpy(member.tls_resp, place->tls_resp, MEMBERS_TLS_MAX);
         memcpy(member.tls_http, place->tls_http, MEMBERS_TLS_MAX);
         memcpy(member.sentinel, place->sentinel, MEMBERS_ADDRESS_MAX);
+        memcpy(member.peer_ip, place->peer_ip, MEMBERS_ADDRESS_MAX);
     }
     *place = member;
     return OK;

@@ -55,7 +55,7 @@ struct member {
     struct release program;
     uint16_t prepared; /* what the folder has may be of this level: node_config.prepare() */
     char tls_resp[MEMBERS_TLS_MAX], tls_http[MEMBERS_TLS_MAX]; /* in that record, too; "": none */
-    char sentinel[MEMBERS_ADDRESS_MAX]; /* likewise */
+    char sentinel[MEMBERS_ADDRESS_MAX], peer_ip[MEMBERS_ADDRESS_MAX]; /* likewise */
     uint8_t store_id[MEMBERS_STORE_ID];
     char name[MEMBERS_NAME_MAX];
     char peer[MEMBERS_ADDRESS_MAX], resp[MEMBERS_ADDRESS_MAX], http[MEMBERS_ADDRESS_MAX];
@@ -158,7 +158,7 @@ struct members_identity {
     char zone[MEMBERS_ZONE_MAX];
     char peer[MEMBERS_ADDRESS_MAX], resp[MEMBERS_ADDRESS_MAX], http[MEMBERS_ADDRESS_MAX];
     char tls_resp[MEMBERS_ADDRESS_MAX], tls_http[MEMBERS_ADDRESS_MAX]; /* "": none; members only */
-    char sentinel[MEMBERS_ADDRESS_MAX]; /* likewise */
+    char sentinel[MEMBERS_ADDRESS_MAX], peer_ip[MEMBERS_ADDRESS_MAX]; /* likewise */
 };
 
 static inline const char *text_or_empty(const char *text)

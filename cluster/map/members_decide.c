@@ -123,9 +123,9 @@ static bool details_legal(const struct members *members, const struct members_id
     if (weight != 0 && (weight < PLACE_WEIGHT_LEAST || weight > PLACE_WEIGHT_MOST))
         return refuse(decision, "a weight is from 0.1 to 100");
     const char *addresses[] = {identity->peer, identity->resp, identity->http, identity->sentinel,
-        identity->tls_resp, identity->tls_http};
-    for (uint32_t i = 0; i < 6; i++) {
-        unsigned room = i < 4 ? MEMBERS_ADDRESS_MAX : MEMBERS_TLS_MAX;
+        identity->peer_ip, identity->tls_resp, identity->tls_http};
+    for (uint32_t i = 0; i < 7; i++) {
+        unsigned room = i < 5 ? MEMBERS_ADDRESS_MAX : MEMBERS_TLS_MAX;
         if (!printable(addresses[i], room)) {
             return refuse(decision,
                 "an address has more than %u characters, or some that are not allowed; change it",
@@ -152,6 +152,7 @@ static void set_details(struct member *member, const struct members_identity *id
     copy_text(member->tls_resp, identity->tls_resp, MEMBERS_TLS_MAX);
     copy_text(member->tls_http, identity->tls_http, MEMBERS_TLS_MAX);
     copy_text(member->sentinel, identity->sentinel, MEMBERS_ADDRESS_MAX);
+    copy_text(member->peer_ip, identity->peer_ip, MEMBERS_ADDRESS_MAX);
 }
 
 static bool same_program(const struct member *a, const struct member *b)
@@ -159,7 +160,7 @@ static bool same_program(const struct member *a, const struct member *b)
     return a->program.lowest == b->program.lowest && a->program.highest == b->program.highest &&
         a->prepared == b->prepared && strcmp(a->program.version, b->program.version) == 0 &&
         strcmp(a->tls_resp, b->tls_resp) == 0 && strcmp(a->tls_http, b->tls_http) == 0 &&
-        strcmp(a->sentinel, b->sentinel) == 0;
+        strcmp(a->sentinel, b->sentinel) == 0 && strcmp(a->peer_ip, b->peer_ip) == 0;
 }
 
 /* "node-7", or with the next number that is free if somebody is called so already. */

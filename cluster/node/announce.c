@@ -33,6 +33,7 @@ struct members_identity own_identity(const struct node *node)
     snprintf(identity.tls_resp, sizeof identity.tls_resp, "%s", text_or_empty(config->tls_resp));
     snprintf(identity.tls_http, sizeof identity.tls_http, "%s", text_or_empty(config->tls_http));
     snprintf(identity.sentinel, sizeof identity.sentinel, "%s", text_or_empty(config->sentinel));
+    snprintf(identity.peer_ip, sizeof identity.peer_ip, "%s", text_or_empty(config->peer_ip));
     return identity;
 }
 
@@ -46,7 +47,8 @@ static bool program_is_told(const struct node *node)
         strcmp(self->program.version, release->version) == 0 &&
         strcmp(self->tls_resp, text_or_empty(node->config.tls_resp)) == 0 &&
         strcmp(self->tls_http, text_or_empty(node->config.tls_http)) == 0 &&
-        strcmp(self->sentinel, text_or_empty(node->config.sentinel)) == 0;
+        strcmp(self->sentinel, text_or_empty(node->config.sentinel)) == 0 &&
+        strcmp(self->peer_ip, text_or_empty(node->config.peer_ip)) == 0;
 }
 
 bool node_is_announced(const struct node *node)

@@ -35,7 +35,8 @@ size_t join_question_encode(uint8_t *at, const struct join_question *question)
     codec_put_u16(&out, identity->program.highest);
     codec_put_u16(&out, identity->prepared);
     codec_put_string(&out, identity->program.version, sizeof identity->program.version);
-    bool has_sentinel = identity->sentinel[0] != '\0';
+    bool has_ip = identity->peer_ip[0] != '\0';
+    bool has_sentinel = identity->sentinel[0] != '\0' || has_ip;
     bool has_founders = question->founders != 0 || has_sentinel;
     if (identity->tls_resp[0] != '\0' || identity->tls_http[0] != '\0' || has_founders) {
         codec_put_string(&out, identity->tls_resp, sizeof identity->tls_resp);
@@ -43,6 +44,7 @@ size_t join_question_encode(uint8_t *at, const struct join_question *question)
     }
     if (has_founders) codec_put_u64(&out, question->founders);
     if (has_sentinel) codec_put_string(&out, identity->sentinel, sizeof identity->sentinel);
+    if (has_ip) codec_put_string(&out, identity->peer_ip, sizeof identity->peer_ip);
     return out.size;
 }
 
@@ -64,6 +66,7 @@ static bool take_program(struct codec_reader *in, struct join_question *question
     if (in->failed) memset(identity->tls_resp, 0, sizeof identity->tls_resp);
     question->founders = codec_get_u64(in);
     codec_get_string(in, sizeof identity->sentinel, identity->sentinel);
+    codec_get_string(in, sizeof identity->peer_ip, identity->peer_ip);
     return true;
 }
 

@@ -80,6 +80,7 @@ struct node_member {
     char name[64];
     char peer[NODE_TEXT_MAX], resp[NODE_TEXT_MAX], http[NODE_TEXT_MAX], zone[64];
     char tls_resp[NODE_TEXT_MAX], tls_http[NODE_TEXT_MAX], sentinel[NODE_TEXT_MAX]; /* "": none */
+    char peer_ip[NODE_TEXT_MAX]; /* as in node_config; "": none */
     struct node_load load; /* all zero: no recent report */
 };
 /* Returns how many there are; fills at most `max`. */

@@ -55,6 +55,7 @@ struct node_config {
     struct start_history starts; /* of this folder, this one included */
     const char *peer, *resp, *http, *zone; /* as others reach it; may be NULL when alone */
     const char *tls_resp, *tls_http, *sentinel; /* NULL: none */
+    const char *peer_ip; /* `peer` with an IP address in place of its host name; NULL: none */
     uint16_t weight; /* its share of copies and leads, in hundredths; 0: 100 */
     uint32_t replace_after_s; /* a member dead for so long is replaced by others; 0: never */
     uint32_t replicas; /* wanted per range; 3 */

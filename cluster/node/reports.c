@@ -333,6 +333,8 @@ static void describe_ports(
         own ? text_or_empty(node->config.tls_http) : member->tls_http);
     snprintf(to->sentinel, sizeof to->sentinel, "%s",
         own ? text_or_empty(node->config.sentinel) : member->sentinel);
+    snprintf(to->peer_ip, sizeof to->peer_ip, "%s",
+        own ? text_or_empty(node->config.peer_ip) : member->peer_ip);
 }
 
 uint32_t node_members(const struct node *node, struct node_member *out, uint32_t max)

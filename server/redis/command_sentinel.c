@@ -27,7 +27,7 @@ static bool find_other(
 {
     const struct node_member *member = &request->view->members[index];
     return member->number != (as_sentinel ? request->view->self->number : request->master.number) &&
-        sentinel_instance(request->session, member, as_sentinel, out);
+        sentinel_instance(request->session, request->view, member, as_sentinel, out);
 }
 
 static uint32_t count_others(const struct request *request, bool as_sentinel)

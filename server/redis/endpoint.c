@@ -71,11 +71,20 @@ void endpoint_of_self(
     if (has_port) out->port = own.port;
 }
 
+const char *endpoint_sentinel_peer(
+    const struct session *session, const struct node_member *self, const struct node_member *member)
+{
+    struct endpoint own;
+    bool needs_name = loop_is_encrypted(&session->conn.stream) &&
+        !(endpoint_split(self->peer_ip, &own) && is_certified(session, own.host));
+    return needs_name || member->peer_ip[0] == '\0' ? member->peer : member->peer_ip;
+}
+
 bool endpoint_reaches_others(const struct session *session, const struct node_member *self)
 {
     struct endpoint announced, used, local;
-    if (!endpoint_find(session, endpoint_address(session, self), self->peer, &announced))
-        return true;
+    const char *peer = endpoint_sentinel_peer(session, self, self);
+    if (!endpoint_find(session, endpoint_address(session, self), peer, &announced)) return true;
     endpoint_of_self(session, self, &used);
     if (strcmp(announced.host, used.host) == 0) return true;
     if (loop_is_encrypted(&session->conn.stream) && !is_certified(session, announced.host) &&

@@ -26,15 +26,16 @@ struct sentinel_view *sentinel_view_take(struct node *node, struct node_master m
     return view;
 }
 
-bool sentinel_instance(const struct session *session, const struct node_member *member,
-    bool as_sentinel, struct instance *out)
+bool sentinel_instance(const struct session *session, const struct sentinel_view *view,
+    const struct node_member *member, bool as_sentinel, struct instance *out)
 {
     const char *address = as_sentinel && session->client.is_sentinel
         ? member->sentinel
         : endpoint_address(session, member);
     out->number = member->number;
     out->is_reached = node_reaches(session->server->node, member->number);
-    return endpoint_find(session, address, member->peer, &out->endpoint);
+    const char *peer = endpoint_sentinel_peer(session, view->self, member);
+    return endpoint_find(session, address, peer, &out->endpoint);
 }
 
 struct instance sentinel_master_for(
@@ -46,7 +47,7 @@ struct instance sentinel_master_for(
         endpoint_reaches_others(session, view->self);
     for (uint32_t i = 0; i < view->count && is_announced; i++) {
         const struct node_member *member = &view->members[i];
-        if (member->number == number && sentinel_instance(session, member, false, &master))
+        if (member->number == number && sentinel_instance(session, view, member, false, &master))
             return master;
     }
     master = (struct instance){.number = view->self->number, .is_reached = true};

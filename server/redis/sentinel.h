@@ -30,8 +30,8 @@ struct instance sentinel_master_for(
     const struct session *session, const struct sentinel_view *view, uint16_t number);
 /* Finds a member's RESP port, or with `as_sentinel` its Sentinel port of the kind that the client is connected to.
  * False: the member has no such port. */
-bool sentinel_instance(const struct session *session, const struct node_member *member,
-    bool as_sentinel, struct instance *out);
+bool sentinel_instance(const struct session *session, const struct sentinel_view *view,
+    const struct node_member *member, bool as_sentinel, struct instance *out);
 /* Splits the next name off a list such as sentinel-names. False: the list is at its end. */
 bool sentinel_next_name(const char **list, struct bytes *name_out);
 

@@ -171,7 +171,7 @@ static void send_member(struct session *session, const struct sentinel_view *vie
 {
     struct instance instance, master = sentinel_master_for(session, view, view->master.number);
     char head[PAYLOAD_SIZE], address[ADDRESS_SIZE], name[ADDRESS_SIZE];
-    if (!sentinel_instance(session, member, as_sentinel, &instance) ||
+    if (!sentinel_instance(session, view, member, as_sentinel, &instance) ||
         member->number == (as_sentinel ? view->self->number : master.number))
         return;
     snprintf(name, sizeof name, "%s:%u", instance.endpoint.host, instance.endpoint.port);

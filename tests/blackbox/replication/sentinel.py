@@ -11,9 +11,9 @@ import time
 from collections.abc import Iterator
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import KEEP_LEADER, Cluster, ClusterNode, can_cut  # noqa: E402
+from cluster import KEEP_LEADER, SUBNET, Cluster, ClusterNode, can_cut  # noqa: E402
 from cluster_load import Load  # noqa: E402
-from lib import DURAMEN, Client, ConnectionLost, Node, RespError, check, eventually, labels, main, skip  # noqa: E402
+from lib import DURAMEN, Client, ConnectionLost, Node, RespError, check, eventually, labels, main, skip, temp_folder  # noqa: E402
 from pki import Pki, tls_port  # noqa: E402
 from released import PREVIOUS, released  # noqa: E402
 from verdict import in_time  # noqa: E402
@@ -277,6 +277,37 @@ def test_a_client_on_another_network_is_told_an_address_that_it_reaches() -> Non
             with node.inside(), Client(7379, asked) as client:
                 client.must("AUTH", "secret")
                 check(client.must("SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE) == [told.encode(), b"7379"], asked)
+
+
+@labels("long")
+def test_a_client_need_not_resolve_the_names_of_peers() -> None:
+    """The layout of the Compose file. A client on the host reaches the containers' IP addresses, but has no names for them."""
+    if not can_cut():
+        skip("further networks need root, namespaces and nftables")
+    hosts = os.path.join(temp_folder(), "hosts")
+    with open(hosts, "w") as file:
+        file.writelines(f"{SUBNET}{number} container{number}\n" for number in range(1, 254))
+    resolving = ["unshare", "--mount", "sh", "-c", f'mount --bind {hosts} /etc/hosts && exec "$@"', "sh"]
+    for program in (released(PREVIOUS), DURAMEN):
+        with Cluster(0, links=True, args=("--requirepass", "secret"), ranges=4, settle=False) as cluster:
+            for _ in range(3):
+                node = cluster.add(start=False, wrapper=resolving)
+                node.program = program
+                node.addresses.update({"--listen": "0.0.0.0:7379", "--peer": f"container{node.place.index}:7381"})
+                node.start()
+
+            def masters() -> set[str]:
+                hosts_named = set()
+                for node in cluster:
+                    with Client(7379, node.place.address) as client:
+                        client.must("AUTH", "secret")
+                        hosts_named.add(client.must("SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE)[0].decode())
+                return hosts_named
+
+            addresses = [node.place.address for node in cluster]
+            check(masters() <= set(addresses), program, masters())
+            if program == DURAMEN:
+                eventually(lambda: masters() == {addresses[0]})
 
 
 def test_the_sentinel_port_is_only_a_sentinel() -> None:
