@@ -102,6 +102,8 @@ static bool is_time(struct sim_cluster *cluster, bool stops)
     for (unsigned i = 0; i < cluster->machine_count; i++) {
         const struct machine *machine = &cluster->machines[i];
         if (machine->number != 0 && !machine->removing && !is_running(machine)) return false;
+        /* a founder that has admitted others still has the only replicas, so nobody could take over */
+        if (stops && machine->state == MACHINE_JOINING && member_count(cluster) == 1) return false;
     }
     /* one of two members is no majority */
     return !stops || (member_count(cluster) != 2 && monitor_whole(cluster, why, sizeof why));
