@@ -32,8 +32,8 @@ bool endpoint_find(
  * has reached it. */
 void endpoint_of_self(
     const struct session *session, const struct node_member *self, struct endpoint *out);
-/* Returns the `peer` for endpoint_find() in a Sentinel's replies. It has the member's IP address where possible, because
- * clients outside the cluster's DNS domain cannot resolve the host name of --peer. */
+/* Returns the `peer` for endpoint_find() in a Sentinel's replies. It has the member's IP address where possible,
+ * because clients outside the cluster's DNS domain cannot resolve the host name of --peer. */
 const char *endpoint_sentinel_peer(const struct session *session, const struct node_member *self,
     const struct node_member *member);
 /* Returns whether the client can use the addresses that members announce. It cannot if it has needed another address
