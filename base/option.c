@@ -106,6 +106,8 @@ static bool letters_valid(struct bytes text)
     return text.size > 0;
 }
 
+enum { HOST_NAME_SIZE_MAX = 253 }; /* as in DNS */
+
 static bool host_valid(struct bytes text)
 {
     return text.size <= 63 && letters_valid(text);
@@ -144,11 +146,11 @@ static bool is_destination(const char *address)
 static bool parse_list(enum option_kind kind, const char *text, char *target, size_t capacity)
 {
     for (size_t used = 0, size;; text += size + 1) {
-        char full[OPTION_ADDRESS_SIZE];
+        char full[HOST_NAME_SIZE_MAX + 1];
         size = strcspn(text, ",");
         struct bytes element = text_trim(bytes_of(text, size));
         if (kind == OPTION_HOSTS) {
-            if (!host_valid(element)) return false;
+            if (element.size > HOST_NAME_SIZE_MAX || !letters_valid(element)) return false;
             snprintf(full, sizeof full, "%.*s", (int)element.size, (const char *)element.at);
         } else if (option_address(element, full, sizeof full) != OK || strcmp(full, "off") == 0) {
             return false;
