@@ -179,7 +179,7 @@ static bool make_context(struct remote_context *context)
 bool remote_context_init(struct remote_context *context, const struct remote_access *access,
     char sentence[REMOTE_SENTENCE_SIZE])
 {
-    *context = (struct remote_context){0};
+    *context = (struct remote_context){.sni = access->sni};
     if (!remote_encrypts(access)) return true;
     if (!make_context(context)) {
         say(sentence, "TLS cannot be set up: %s", reason_of(ERR_get_error()));
@@ -199,23 +199,28 @@ void remote_context_deinit(struct remote_context *context)
 
 /* ---- why it was refused ---- */
 
-static void host_of(const char *address, char host[HOST_SIZE])
+/* Writes the name that the certificate must have. */
+static void host_of(const char *address, const char *sni, char host[HOST_SIZE])
 {
+    if (sni != NULL) {
+        snprintf(host, HOST_SIZE, "%s", sni);
+        return;
+    }
     const char *colon = strrchr(address, ':');
     int bracket = address[0] == '[';
     snprintf(host, HOST_SIZE, "%.*s", (int)(colon - address) - 2 * bracket, address + bracket);
 }
 
-static bool say_distrust(long verdict, const char *address, char *sentence)
+static bool say_distrust(SSL *tls, long verdict, const char *address, char *sentence)
 {
     char host[HOST_SIZE];
-    host_of(address, host);
+    host_of(address, SSL_get_servername(tls, TLSEXT_NAMETYPE_host_name), host);
     switch (verdict) {
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
         return say(sentence,
-            "%s has a certificate that is not for the name %s; use one of its names in --node, or "
-            "give the node a certificate with this one",
+            "%s has a certificate that is not for the name %s; use one of its names in --node or "
+            "--sni, or give the node a certificate with this one",
             address, host);
     case X509_V_ERR_CERT_HAS_EXPIRED:
     case X509_V_ERR_CERT_NOT_YET_VALID:
@@ -252,7 +257,7 @@ static bool say_refusal(const struct remote *remote, const char *address, char *
     int alert = alert_of(remote->failure), reason = ERR_GET_REASON(remote->failure);
     /* a server tells its algorithms of signatures only when it asks for a certificate */
     bool asked = SSL_get_sigalgs(remote->tls, -1, NULL, NULL, NULL, NULL, NULL) > 0;
-    if (verdict != X509_V_OK) return say_distrust(verdict, address, sentence);
+    if (verdict != X509_V_OK) return say_distrust(remote->tls, verdict, address, sentence);
     if (remote->failure == 0) return false;
     if (reason == SSL_R_WRONG_VERSION_NUMBER || reason == SSL_R_PACKET_LENGTH_TOO_LONG) {
         return say(sentence,
@@ -307,7 +312,7 @@ bool remote_configure(SSL_CTX *tls, const struct remote_access *access, const ch
     X509_STORE *store = X509_STORE_new();
     if (store == NULL) return false;
     SSL_CTX_set_cert_store(tls, store);
-    host_of(address, host);
+    host_of(address, access->sni, host);
     verify_servers(tls);
     /* libcurl may replace the context's store after this call, but not these two */
     return load_files(tls, access, sentence) && SSL_CTX_set1_verify_cert_store(tls, store) == 1 &&
@@ -319,7 +324,7 @@ static bool prepare(
     struct remote *remote, const struct remote_context *context, const char *address)
 {
     char host[HOST_SIZE];
-    host_of(address, host);
+    host_of(address, context->sni, host);
     ERR_clear_error();
     SSL *tls = remote->tls = SSL_new(context->tls);
     BIO *out = tls == NULL ? NULL : BIO_new(context->socket);

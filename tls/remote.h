@@ -14,6 +14,7 @@ struct remote_access {
     bool tls_url; /* an address was written as one of TLS */
     const char *ca; /* NULL: the system's CAs */
     const char *cert, *key; /* NULL: none; without `key`, that is in the file of `cert` */
+    const char *sni; /* the name that the certificate must have; NULL: the host of the address */
     const char *user; /* NULL: the default user, or the certificate's */
 };
 
@@ -28,6 +29,9 @@ struct remote_access {
     {"ca", "FILE", OPTION_PATH, OPTION_FIELD(type, access.ca), "",                                  \
         "TLS, trusting these CAs in place of the system's; also DURAMEN_CA_FILE",                   \
         .variable = "DURAMEN_CA_FILE"},                                                             \
+    {"sni", "NAME", OPTION_HOSTS, OPTION_FIELD(type, access.sni), "",                               \
+        "TLS, expecting this name in the certificate instead of the host; also DURAMEN_SNI",        \
+        .variable = "DURAMEN_SNI"},                                                                 \
     {"cert", "FILE", OPTION_PATH, OPTION_FIELD(type, access.cert), "",                              \
         "TLS, with this client certificate; also DURAMEN_CERT_FILE",                                \
         .variable = "DURAMEN_CERT_FILE"},                                                           \
@@ -40,7 +44,7 @@ struct remote_access {
 static inline bool remote_encrypts(const struct remote_access *access)
 {
     return access->tls || access->tls_url || access->ca != NULL || access->cert != NULL ||
-        access->key != NULL;
+        access->key != NULL || access->sni != NULL;
 }
 
 #define REMOTE_RESP_PORT "7379"
@@ -57,6 +61,7 @@ enum { REMOTE_SENTENCE_SIZE = 384 };
 struct remote_context {
     struct ssl_ctx_st *tls; /* NULL: without TLS */
     struct bio_method_st *socket;
+    const char *sni; /* borrowed from the struct remote_access */
 };
 
 /* Reads the files. False: `sentence` says which one is wrong. */

@@ -281,7 +281,14 @@ static enum err ask(struct client_request *request, const char *host, bool *is_b
     char url[16384], agent[64], curl_error[CURL_ERROR_SIZE] = "";
     bool tls = remote_encrypts(&request->login->access);
     const char *scheme = tls ? "https" : "http";
-    snprintf(url, sizeof url, "%s://%s%s", scheme, request->node, request->path);
+    const char *sni = request->login->access.sni;
+    snprintf(
+        url, sizeof url, "%s://%s%s", scheme, sni != NULL ? sni : request->node, request->path);
+    /* libcurl sends and verifies the name in the URL, whichever address it connects to */
+    char route[OPTION_ADDRESS_SIZE + 2];
+    snprintf(route, sizeof route, "::%s", request->node);
+    struct curl_slist routes = {.data = route};
+    if (sni != NULL) curl_easy_setopt(curl, CURLOPT_CONNECT_TO, &routes);
     snprintf(
         agent, sizeof agent, "duramen/%s backup-format/%d", release_own.version, BACKUP_FORMAT);
     CURLcode code = curl_easy_setopt(curl, CURLOPT_URL, url);
