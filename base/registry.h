@@ -168,6 +168,7 @@ enum wire_type { REGISTRY_WIRE_TYPES(REGISTRY_ONE) WIRE_TYPES };
     ONE(USERS_WORD, 65) /* new versions of the ACL users */ \
     ONE(QUOTA_WORD, 66) \
     ONE(SENTINEL_WORD, 67) /* names of services that clients have asked for */ \
+    ONE(DRAIN_WORD, 68) /* which members intend to stop */ \
     ONE(CURSOR_WORD, 80) /* cursors of scans */ \
     ONE(SHARED_WORD, 88) /* settings for all members, and counts of expiry and eviction */ \
     ONE(SECRET_WORD, 96) /* rotation of the cluster secret */ \

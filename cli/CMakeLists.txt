@@ -1,8 +1,8 @@
 layer(cli_common SOURCES common/cli.c common/client_busy.c common/client_http.c common/client_resp.c common/guard.c common/key_text.c
   common/layout.c common/nodes.c common/operator.c common/password.c common/result.c common/screen.c
   USES server_config server_observe tls_client PkgConfig::JANSSON PkgConfig::CURL)
-layer(cli_admin SOURCES admin/bucket.c admin/cert.c admin/compact.c admin/directory.c admin/member.c admin/move.c
-  admin/own.c admin/reload.c admin/route.c admin/secret.c admin/status.c admin/status_details.c admin/status_older.c
+layer(cli_admin SOURCES admin/bucket.c admin/cert.c admin/compact.c admin/directory.c admin/drain.c admin/kubernetes.c
+  admin/member.c admin/move.c admin/own.c admin/reload.c admin/route.c admin/secret.c admin/status.c admin/status_details.c admin/status_older.c
   admin/status_text.c
   USES cli_common PkgConfig::JANSSON)
 layer(cli_backup SOURCES backup/backup.c backup/backup_drop.c backup/backup_fetch.c backup/backup_finish.c

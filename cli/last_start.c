@@ -19,8 +19,9 @@
  * Root does not open what a lesser user names: from a note that belongs to somebody else no path is taken. */
 
 /* They are of one start only, are in the identity, or loosen what is safe by default. */
-static const char never[] = "data|config|join|join-timeout|name|ranges|accept-loss|rescue|"
-                            "accept-older-copy|enable-debug-command|seccomp|core-dumps";
+static const char never[] =
+    "data|config|join|join-timeout|name|ranges|accept-loss|rescue|"
+    "accept-older-copy|enable-debug-command|seccomp|core-dumps|kubernetes-service";
 static const char of_tls_ports[] = "tls-cert|tls-key|tls-ca|tls-clients";
 static const char for_clients[] = "listen|http|tls-listen|tls-http|sentinel-listen";
 static const char passwords[] = "requirepass|password-file";
@@ -213,6 +214,16 @@ int last_start_recall(struct config *config)
         "%s, which has the node's addresses and settings, %s; start once with --listen, --http, "
         "--peer and the node's other settings, which rewrites it",
         place, flaw_of(err));
+}
+
+void last_start_recall_zone(struct config *config)
+{
+    struct folder_note note;
+    struct memory memories[CONFIG_SETTINGS];
+    if (folder_read_note(config->server.data, &note) != OK) return;
+    (void)parse_note(note.lines, memories);
+    const struct memory *zone = &memories[config_find("zone")];
+    if (zone->index >= 0 && zone->text != NULL) (void)recall(config, zone, FOLDER_NOTE_NAME);
 }
 
 /* ---- writing ---- */

@@ -9,6 +9,8 @@
 /* Fills in what flags, environment and file have left out, with the origin CONFIG_FOLDER. Changes nothing in the data
  * directory. Prints any error, and returns an exit code. */
 int last_start_recall(struct config *config);
+/* Takes the zone of the last start, if it had one, even where last_start_recall() takes nothing. */
+void last_start_recall_zone(struct config *config);
 /* Stores the settings of a node that serves. A failure is logged, and the node goes on. `ctx`: the config. */
 void last_start_note(void *ctx, const struct server *server);
 

@@ -30,10 +30,10 @@ static const struct subcommand cli_version = {
     "version", "print the version", run_version, .doc = "Prints the version."};
 
 const struct subcommand *const cli_commands[] = {&cli_serve, &cli_get, &cli_set, &cli_put, &cli_del,
-    &cli_scan, &cli_watch, &cli_prompt, &cli_status, &cli_top, &cli_member, &cli_leader, &cli_move,
-    &cli_route, &cli_bucket, &cli_own, &cli_directory, &cli_backup, &cli_compact, &cli_restore,
-    &cli_verify, &cli_import, &cli_follow, &cli_export, &bench_command, &sim_command, &cli_passwd,
-    &cli_secret, &cli_cert, &cli_config, &cli_completion, &cli_version, NULL};
+    &cli_scan, &cli_watch, &cli_prompt, &cli_status, &cli_top, &cli_member, &cli_leader, &cli_drain,
+    &cli_move, &cli_route, &cli_bucket, &cli_own, &cli_directory, &cli_backup, &cli_compact,
+    &cli_restore, &cli_verify, &cli_import, &cli_follow, &cli_export, &bench_command, &sim_command,
+    &cli_passwd, &cli_secret, &cli_cert, &cli_config, &cli_completion, &cli_version, NULL};
 
 static void print_help(FILE *out)
 {

@@ -9,9 +9,11 @@
 #include "base/input.h"
 #include "base/logger.h"
 #include "base/text.h"
+#include "cli/admin/kubernetes.h"
 #include "cli/common/cli.h"
 #include "cli/common/result.h"
 #include "cli/last_start.h"
+#include "cluster/map/members.h"
 #include "cluster/map/release.h"
 #include "server/config/config.h"
 #include "server/config/machine.h"
@@ -176,6 +178,27 @@ static int run_with_settings(struct config *config, struct process *process)
     return server_run(&server, process);
 }
 
+/* A lost zone would move replicas, so the last one stays if Kubernetes does not tell. */
+static void learn_zone(struct config *config)
+{
+    enum { PATIENCE_S = 10, RETRY_MS = 250 }; /* a new pod is listed within a second or two */
+    const char *service = config->kubernetes_service, *pod = config->server.name;
+    if (service == NULL || pod == NULL || config->server.zone != NULL) return;
+    char zone[MEMBERS_ZONE_MAX], why[KUBERNETES_WHY_SIZE];
+    double end_s = cli_now_s() + PATIENCE_S;
+    enum err err;
+    while ((err = kubernetes_zone(service, pod, zone, sizeof zone, why)) == ERR_AGAIN &&
+        cli_now_s() < end_s)
+        usleep(RETRY_MS * 1000);
+    if (err == OK) {
+        /* it complains of a name that is not valid, and the node runs without a zone */
+        (void)!config_set(config, config_find("zone"), CONFIG_ENVIRONMENT, "Kubernetes", zone);
+        return;
+    }
+    cli_complain("this pod's zone is unknown, so that of the last start stays: %s", why);
+    last_start_recall_zone(config);
+}
+
 /* Checks the settings, and returns an exit code. Afterwards `config` points into the two hashes. */
 static int prepare_start(struct config *config, struct process *process_out,
     char hash[CLI_HASH_SIZE], char older_hash[CLI_HASH_SIZE])
@@ -189,6 +212,7 @@ static int prepare_start(struct config *config, struct process *process_out,
             "exist");
     }
     hide_secret_variables();
+    learn_zone(config);
     code = process_begin(process_out, &config->server);
     if (code == CLI_DONE) code = cli_hash_password(config, hash);
     if (code == CLI_DONE) code = process_act_as_user(process_out, true);

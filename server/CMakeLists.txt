@@ -1,6 +1,6 @@
 layer(server_http_parse SOURCES http/parse.c USES base)
 layer(server_loop SOURCES loop/loop.c loop/uring.c loop/epoll.c loop/tls.c loop/gate.c loop/io_threads.c USES tls PkgConfig::URING)
-layer(server_core SOURCES core/auth.c core/clients.c core/converter.c core/heap.c core/share.c core/tls.c
+layer(server_core SOURCES core/auth.c core/clients.c core/converter.c core/drain.c core/heap.c core/share.c core/tls.c
   USES exec_dispatch server_loop PkgConfig::SODIUM)
 layer(server_config SOURCES config/config.c config/config_file.c config/machine.c config/paths.c USES cluster_map)
 layer(server_security SOURCES security/audit.c security/audit_commands.c security/audit_sink.c
@@ -19,7 +19,7 @@ layer(server_redis
           redis/command_page.c redis/command_sync.c redis/command_tracking.c redis/command_pause.c redis/command_client_list.c
   USES server_observe commands)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/rights.c http/commands.c http/outcome.c
-  http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/backup.c http/restore.c
+  http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/drain.c http/backup.c http/restore.c
   http/own.c http/audit.c http/live.c http/watch.c http/events.c http/channels.c http/news.c http/changes.c http/secret.c http/places.c ../web/assets.c
   USES server_http_parse server_observe commands storage_archive PkgConfig::JANSSON)
 file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT_SOURCE_DIR}/web/*.js

@@ -31,6 +31,7 @@
 #include "modules/restore/structure.h"
 #include "server/address.h"
 #include "server/busy.h"
+#include "server/core/drain.h"
 #include "server/http/http.h"
 #include "server/observe/activity.h"
 #include "server/observe/settings.h"
@@ -391,6 +392,7 @@ static int open_node(struct server *server, struct folder *folder)
     err = errands_open(&server->op, &executables);
     module_register(&secret_module);
     module_register(&sentinel_module);
+    module_register(&drain_module);
     if (err != OK || server->op.users == NULL || op_messages(&server->op) == NULL)
         return SERVER_FAIL(EXIT_FAILED, "out of memory");
     uint32_t classes;
@@ -483,7 +485,7 @@ static int serve(struct server *server)
     notify("READY=1\n");
     busy_run_loop(server);
     notify("STOPPING=1\n");
-    if (!server->shutdown.leaving) return 0;
+    if (!server->shutdown.leaving || server->shutdown.deletes_data) return 0;
     return SERVER_FAIL(EXIT_USAGE,
         "this node was removed from the cluster, and its data has moved to other nodes; start with "
         "an empty data directory and --join to come back");
@@ -510,6 +512,7 @@ static void close_all(struct server *server, bool checkpoint)
     slowlog_trim(server, 0);
     activity_close(server);
     sentinel_close(server);
+    drain_close(server);
     shared_close(server);
     if (server->command_stats != NULL) {
         uint32_t count;
@@ -587,7 +590,8 @@ static int run_once(struct server_config *config, struct process *process)
     if (code == 0) code = open_node(server, &folder);
     if (code == 0) process_log(process); /* not before: a refusal is to stand alone */
     if (code == 0) code = serve(server);
-    close_all(server, code == 0);
+    close_all(server, code == 0 && !server->shutdown.leaving);
+    if (server->shutdown.deletes_data) shutdown_delete_data(server);
     free(server);
     return code;
 }

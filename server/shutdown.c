@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "server/shutdown.h"
 
+#include <fcntl.h>
 #include <signal.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
@@ -8,6 +9,7 @@
 #include "base/logger.h"
 #include "base/output.h"
 #include "base/signals.h"
+#include "server/core/drain.h"
 #include "server/http/http.h"
 #include "server/peer.h"
 #include "server/peer_streams.h"
@@ -15,6 +17,7 @@
 #include "server/reload.h"
 #include "server/tls_ports.h"
 #include "server/unix_socket.h"
+#include "storage/cut_off.h"
 
 /* Signals come through a descriptor that the loop watches, so they need no global state. The first
  * SIGTERM or SIGINT stops accepting, hands over what this node leads while it still answers, then stops parsing, sends
@@ -118,13 +121,29 @@ static void begin_to_stop(struct server *server)
     shutdown_hand_over(server);
 }
 
-void shutdown_leave_if_removed(struct server *server)
+static void note_leaving(struct server *server)
 {
-    if (server->shutdown.hand_over_by_ns != 0 || !node_may_leave(server->node)) return;
     log_info("leaving the cluster: other nodes have taken over this node's replicas", "clients=%zu",
         server->sessions.count);
     server->shutdown.leaving = true;
+}
+
+void shutdown_leave_if_removed(struct server *server)
+{
+    if (server->shutdown.hand_over_by_ns != 0 || !node_may_leave(server->node) ||
+        drain_awaits_removal(server))
+        return;
+    note_leaving(server);
     begin_to_stop(server);
+}
+
+void shutdown_delete_data(const struct server *server)
+{
+    enum { DEPTH = 2 }; /* damaged-N/wal/ */
+    ASSERT(server->shutdown.leaving);
+    log_info("deleting the data directory, so that the next start joins as a new member", "data=%s",
+        server->config.data);
+    cut_off_remove_folder(AT_FDCWD, server->config.data, DEPTH);
 }
 
 static void end_at_once(int number)
@@ -161,5 +180,7 @@ void shutdown_on_signal(void *ctx)
     }
     sigset_t signals = SIGNAL_SET(SIGTERM, SIGINT);
     pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
+    server->shutdown.deletes_data = drain_awaits_removal(server) && node_may_leave(server->node);
+    if (server->shutdown.deletes_data) note_leaving(server);
     begin_to_stop(server);
 }

@@ -15,7 +15,7 @@ enum cli_exit { CLI_DONE, CLI_FAILED, CLI_USAGE, CLI_DAMAGED, CLI_DURABILITY, CL
 
 extern const struct subcommand cli_serve, cli_get, cli_set, cli_put, cli_del, cli_scan, cli_watch,
     cli_prompt, cli_status, cli_top, cli_member, cli_leader, cli_move, cli_route, cli_bucket,
-    cli_own, cli_directory, cli_backup, cli_compact, cli_restore, cli_verify, cli_passwd,
+    cli_own, cli_directory, cli_backup, cli_compact, cli_drain, cli_restore, cli_verify, cli_passwd,
     cli_secret, cli_cert, cli_config, cli_config_reload, cli_completion, cli_import, cli_follow,
     cli_export;
 /* All subcommands, for main, help, suggestions and the shells' completions. Ends with NULL. */

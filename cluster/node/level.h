@@ -48,6 +48,7 @@ enum {
     LEVEL_ONE_REDIS = 8, /* statistics go to the client's node; WAIT; shared settings */
     LEVEL_RECLAIM = 8, /* empty databases give up their ids */
     LEVEL_FEED_VALUES = 8, /* the log has copies of the paged strings that changefeeds watch */
+    LEVEL_DRAIN = 8, /* members ask each other before a planned stop */
     LEVEL_MASTER = 8, /* all Sentinels name one master */
     LEVEL_MESSAGE_ORDER = 8, /* a gathered bucket's leader publishes its messages in commit order */
 };

@@ -87,6 +87,8 @@ struct node_member {
 uint32_t node_members(const struct node *node, struct node_member *out, uint32_t max);
 /* How many nodes have ever joined, as far as this one knows. */
 uint16_t node_joined(const struct node *node);
+/* Returns whether the number is that of a member that is not being removed or replaced. */
+bool node_member_stays(const struct node *node, uint16_t number);
 /* How a member is doing, as this node sees it; *load_out is all zero without a recent report. */
 enum node_state node_member_state(
     const struct node *node, uint16_t number, struct node_load *load_out);

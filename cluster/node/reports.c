@@ -376,6 +376,12 @@ uint32_t node_members(const struct node *node, struct node_member *out, uint32_t
     return count;
 }
 
+bool node_member_stays(const struct node *node, uint16_t number)
+{
+    const struct member *member = members_by_number(&node->membership.table, number);
+    return member != NULL && member->state != MEMBER_LEAVING && member->state != MEMBER_REMOVED;
+}
+
 uint16_t node_joined(const struct node *node)
 {
     return (uint16_t)(node->membership.table.next_number - 1);

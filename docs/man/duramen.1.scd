@@ -136,6 +136,10 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *backup* --make-key _FILE_
 	Writes a new key for \--key-file.
 
+*drain* [--node _HOST:PORT_] [--timeout _TIME_] [--kubernetes]
+	Waits until the cluster can spare that node, which serves all the while. Stop the node within a minute. In a pod,
+	\--kubernetes first removes the member if its StatefulSet was scaled down.
+
 *compact* [--node _HOST:PORT_]
 	Gives disk space that removed data has left in that node's store back to the file system. An idle node does it by itself.
 
@@ -216,10 +220,13 @@ Every command that talks to a node takes these.
 	file whose first line is the password; *bench* has *--password* instead
 
 *--tls*, DURAMEN_USE_TLS=yes
-	connects with TLS, and verifies the node's certificate and name; each of the next three implies it
+	connects with TLS, and verifies the node's certificate and name; each of the next four implies it
 
 *--ca* FILE, DURAMEN_CA_FILE
 	trusts these CAs in place of the system's
+
+*--sni* NAME, DURAMEN_SNI
+	expects this name in the certificate, in place of the host of *--node*
 
 *--cert* FILE, DURAMEN_CERT_FILE, *--key* FILE, DURAMEN_KEY_FILE
 	a client certificate and its key

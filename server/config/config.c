@@ -72,6 +72,8 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "name of this node, fixed at the first start; generated if not given"},
     {"zone", "ZONE", OPTION_NAME, FIELD(server.zone), "",
         "failure domain of this node, such as its rack; replicas are spread over zones"},
+    {"kubernetes-service", "NAME", OPTION_NAME, FIELD(kubernetes_service), "",
+        "in a pod without a zone: ask Kubernetes for the zone that this service lists for the pod"},
     {"weight", "W", OPTION_HUNDREDTHS, FIELD(server.weight), "1",
         "this node's share of replicas and leaderships, relative to a node of weight 1",
         .least = PLACE_WEIGHT_LEAST, .most = PLACE_WEIGHT_MOST},

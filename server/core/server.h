@@ -246,6 +246,7 @@ struct saves {
 /* The steps of server/shutdown.c, in their order. A time is 0 until its step has begun. */
 struct shutdown {
     bool leaving; /* the cluster has removed this member */
+    bool deletes_data; /* it leaves for a scale-down, and may come back as a new member */
     uint64_t hand_over_by_ns; /* the node transfers its leaderships until then */
     uint64_t handed_over_ns; /* since when it leads nothing */
     bool stopping; /* it accepts no connection, and closes those that have all their replies */
@@ -369,6 +370,7 @@ struct server {
         uint64_t count, last_ns;
     } limit_hits[LIMITS]; /* server/observe/limit_hits.h */
     struct shutdown shutdown;
+    struct drain *drain; /* NULL until the first `duramen drain` */
     uint64_t peers_hash; /* of what the folder's file `peers` has */
     struct wal_ends *wal_ends;
     bool format_waits; /* the folder could not be made one of the present format */

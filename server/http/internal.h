@@ -463,6 +463,7 @@ void request_record_backup(struct request *request);
 void request_change_moves(struct request *request);
 void request_compact(struct request *request);
 void request_reload(struct request *request);
+void request_drain(struct request *request);
 /* True: request->bucket is known, or a single node is to create it (sets *make_out; NULL: none is created). False: the
  * outcome is decided, or other nodes are asked and the request runs again. */
 bool request_has_bucket(struct request *request, bool *make_out);
@@ -475,6 +476,7 @@ void request_show_metrics(struct request *request);
 void request_show_activity(struct request *request);
 void request_show_live(struct request *request);
 void request_show_ready(struct request *request);
+void request_show_synced(struct request *request);
 /* Returns the newest backup format that the client reads. */
 uint32_t request_backup_format(const struct request *request);
 void request_run_backup(struct request *request);

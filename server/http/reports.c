@@ -3,6 +3,7 @@
 #include "exec/wire/versioned.h"
 #include "server/http/internal.h"
 #include "server/observe/activity.h"
+#include "server/observe/verdict.h"
 
 void request_show_asset(struct request *request)
 {
@@ -69,12 +70,25 @@ void request_show_live(struct request *request)
     request->outcome = outcome_page(request);
 }
 
-void request_show_ready(struct request *request)
+static const char *why_unready(struct request *request)
 {
     struct parameter use = {.name = "for"};
     /* whatever else a probe adds to its address does not make the node ill */
     bool reads = request_query(request, &use, 1) == OK && parameter_is(&use, "reads");
-    const char *why = report_unready(request->http->server, !reads);
+    return report_unready(request->http->server, !reads);
+}
+
+void request_show_ready(struct request *request)
+{
+    const char *why = why_unready(request);
     buffer_printf(&request->value, "{\"ready\":true}\n");
     request->outcome = why == NULL ? outcome_page(request) : outcome_of(503, "not_ready", why);
+}
+
+void request_show_synced(struct request *request)
+{
+    const char *why = why_unready(request), *code = why != NULL ? "not_ready" : "not_synced";
+    if (why == NULL) why = verdict_unsynced(request->http->server);
+    buffer_printf(&request->value, "{\"synced\":true}\n");
+    request->outcome = why == NULL ? outcome_page(request) : outcome_of(503, code, why);
 }

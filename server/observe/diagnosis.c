@@ -1,5 +1,7 @@
 #include "server/observe/diagnosis.h"
 
+#include <string.h>
+
 #include "base/check.h"
 #include "base/text.h"
 
@@ -273,6 +275,28 @@ static void count_copies(struct diagnosis *diagnosis, const struct diagnosis_ran
     }
 }
 
+/* When a member dies, all others get replicas in its place. Those do not count on a node that has served before,
+ * because a readiness probe would then take every node out of service at once. */
+static void count_own(struct diagnosis *diagnosis, const struct diagnosis_range *range,
+    const struct tally *tally, bool trusted)
+{
+    const char *name = diagnosis->members[diagnosis->self].name;
+    bool is_short = tally->up < range->wanted;
+    for (const struct diagnosis_copy *copy = range->copies;
+        copy < range->copies + range->copy_count; copy++) {
+        const struct diagnosis_member *member = member_at(diagnosis, copy->member);
+        if (copy->member != diagnosis->self) {
+            diagnosis->own_inherited +=
+                is_short && copy->voter && member != NULL && strcmp(member->name, name) == 0;
+        } else if (copy->voter) {
+            diagnosis->own_incomplete += !copy->whole && !trusted;
+        } else {
+            diagnosis->own_expected +=
+                is_short && (diagnosis->is_first_start || tally->voters < range->wanted);
+        }
+    }
+}
+
 void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *range,
     struct diagnosis_memory *memory)
 {
@@ -299,6 +323,7 @@ void diagnosis_add(struct diagnosis *diagnosis, const struct diagnosis_range *ra
         diagnosis->meta_refuses = refuses;
         return;
     }
+    count_own(diagnosis, range, &tally, trusted);
     struct diagnosis_member *leader = member_at(diagnosis, range->leader);
     if (leader != NULL && is_up(leader) && blockage != BLOCKAGE_MAJORITY) leader->leads++;
     diagnosis->ranges++;

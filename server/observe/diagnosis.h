@@ -112,6 +112,7 @@ struct diagnosis {
     uint32_t self; /* index of the node that has the facts */
     uint32_t replicas; /* the setting */
     bool starting; /* the node has just started, and its facts are incomplete */
+    bool is_first_start; /* of its data directory */
     bool stopping;
     bool users_unknown; /* the node refuses all commands, because it does not know the users */
     uint32_t moves; /* replicas that are being moved to a member */
@@ -120,6 +121,10 @@ struct diagnosis {
     uint32_t ranges, used_ranges, copies_missing;
     uint32_t refusing[BLOCKAGES];
     bool meta_short, meta_refuses;
+    /* Data ranges that count on this node for a replica that it lacks: */
+    uint32_t own_incomplete; /* it votes there */
+    uint32_t own_inherited; /* the member that it replaces still votes there */
+    uint32_t own_expected; /* the range is short of voters, and is to get one here */
 };
 
 /* Returns how many replicas a data range should have, counting the members that are not leaving. */

@@ -12,6 +12,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "cluster/node/level.h"
 #include "cluster/node/survey.h"
 #include "exec/call/mode.h"
 #include "modules/buckets/auto_gather.h"
@@ -221,7 +222,9 @@ const char *report_unready(struct server *server, bool for_writes)
         return "the disk is full: writes are refused until keys are deleted or space is freed";
     if (stats.damaged > 0)
         return "stored values failed their checksum: see the log, and check the disk";
-    for (uint32_t id = 0; id <= node_ranges(server->node); id++) {
+    /* keys are served without range 0, once the node has the member table */
+    for (uint32_t id = node_knows_level(server->node) ? 1 : 0; id <= node_ranges(server->node);
+        id++) {
         if (node_range_leader(server->node, (uint16_t)id) == 0 &&
             node_range_is_used(server->node, (uint16_t)id))
             return "at least one range has no known leader";

@@ -48,6 +48,7 @@ struct verdict_watch {
     uint32_t unfilled; /* of diagnosis.moves, those that still lack data */
     uint64_t first_ms; /* of the first look */
     bool settled; /* since then, all copies have been there at some time */
+    bool has_caught_up; /* at some time since then, no data range has needed a new replica here */
     uint64_t meta_term, meta_ms; /* range 0's leader begins anew to count how long one is dead */
     uint64_t unsure_ms; /* since when the users are not known; 0: they are */
     uint64_t applied, applied_before; /* entries of all ranges: now, and at the last tick */
@@ -274,6 +275,12 @@ static void judge_ranges(struct verdict_watch *watch, const struct node *node)
     }
 }
 
+/* A node that has just joined may not know yet which replicas it is to have. */
+static bool is_unsure(const struct verdict_watch *watch)
+{
+    return watch->diagnosis.starting && !watch->settled;
+}
+
 /* NULL: no memory. */
 static struct verdict_watch *look(struct server *server)
 {
@@ -305,12 +312,14 @@ static struct verdict_watch *look(struct server *server)
         .self = self,
         .replicas = node_replicas(node),
         .starting = now_ms - watch->first_ms < MEETING_MS && !watch->settled,
+        .is_first_start = node_starts(node) <= 1,
         .stopping = server->shutdown.hand_over_by_ns != 0,
         .users_unknown = watch->unsure_ms != 0 && now_ms - watch->unsure_ms >= USERS_PATIENCE_MS,
         .moves_paused = moving.settings.paused,
         .repairs_paused = moving.settings.paused && moving.settings.paused_all};
     judge_ranges(watch, node);
     watch->settled |= watch->diagnosis.copies_missing == 0 && !watch->diagnosis.meta_short;
+    watch->has_caught_up |= !is_unsure(watch) && watch->diagnosis.own_expected == 0;
     foresee_repairs(watch, server);
     return watch;
 }
@@ -414,6 +423,19 @@ bool verdict_warn_removal(
     for (uint32_t i = 0; i < watch->count; i++)
         watch->members[i].leaving |= strcmp(watch->members[i].name, name) == 0;
     return diagnosis_is_fragile(&watch->diagnosis, sentence_out);
+}
+
+const char *verdict_unsynced(struct server *server)
+{
+    const struct verdict_watch *watch = server->verdict != NULL ? server->verdict : look(server);
+    if (watch == NULL) return err_text(ERR_NOMEM);
+    if (watch->diagnosis.own_incomplete > 0) return "this node's replicas are catching up";
+    if (watch->diagnosis.own_inherited > 0)
+        return "this node has not received all replicas of the member that it replaces";
+    if (watch->has_caught_up) return NULL;
+    return is_unsure(watch)
+        ? "this node has just started, and has not caught up with the others yet"
+        : "this node has not received all replicas that ranges need of it";
 }
 
 struct verdict_member verdict_member(const struct server *server, uint16_t number)

@@ -15,6 +15,9 @@ void verdict_take(struct server *server, struct verdict *verdict_out);
 bool verdict_warn_removal(
     struct server *server, const char *name, char sentence_out[VERDICT_NOTE_MAX]);
 
+/* Returns why /health/synced fails on a node that is ready, or NULL. */
+const char *verdict_unsynced(struct server *server);
+
 /* The functions below return the state as of the last verdict_take(). */
 
 struct verdict_member {

@@ -97,6 +97,7 @@ CASES = [
     ("move pause", "paused"),
     ("move list", '"limit":52428800'),
     ("move resume", "moves are on"),
+    ("drain", "may stop now"),
     ("compact", '"freed_bytes"'),
     ("bench --node {resp} --requests 10 --keys 10 --clients 1", '"operations":10'),
     ("sim --seed 1 --nodes 1 --ticks 10", '"outcome":"ok"'),

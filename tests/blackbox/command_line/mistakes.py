@@ -140,6 +140,7 @@ MISTAKES = [
     ("leader transfer n1 --range 999", 1, "bad_query", "give one from 0 to 2"),
     ("move limit fast", 2, "usage", "like 50MiB"),
     ("move list --all", 2, "usage", "use it with `move pause`"),
+    ("drain --node 7380,7390", 2, "usage", "a single node"),
     ("compact now", 2, "usage", "leave it out"),
     # buckets and rights
     ("bucket create", 2, "usage", "write bucket create NAME"),
