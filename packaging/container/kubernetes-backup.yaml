@@ -10,7 +10,8 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: duramen-backup
-  labels: {app.kubernetes.io/name: duramen}
+  labels:
+    app.kubernetes.io/name: duramen
 spec:
   replicas: 1
   strategy: {type: Recreate}
@@ -18,25 +19,30 @@ spec:
     matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: continuous-backup}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: continuous-backup}
+      labels:
+        app.kubernetes.io/component: continuous-backup
+        app.kubernetes.io/name: duramen
     spec:
       enableServiceLinks: false  # their variables would begin with DURAMEN_, as settings do
-      automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsGroup: 10001
+        runAsNonRoot: true
+        runAsUser: 10001
+        seccompProfile:
+          type: RuntimeDefault
+      automountServiceAccountToken: false
       containers:
         - name: backup
           image: duramen:local
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           terminationMessagePolicy: FallbackToLogsOnError
           args: [backup, --continuous, --node, "duramen:7380", --dir, "s3://my-bucket/duramen", --keep, "8"]
           env:

@@ -11,30 +11,62 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: duramen
-  labels: {app.kubernetes.io/name: duramen}
+  labels:
+    app.kubernetes.io/name: duramen
 spec:
   maxUnavailable: 1
   selector:
     matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
 ---
 apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: duramen
+  labels:
+    app.kubernetes.io/name: duramen
+---
+apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: duramen-backups
-  labels: {app.kubernetes.io/name: duramen}
+  labels:
+    app.kubernetes.io/name: duramen
   annotations: {helm.sh/resource-policy: keep}
 spec:
   accessModes: [ReadWriteOnce]
   resources:
     requests: {storage: 100Gi}
 ---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: duramen
+  labels:
+    app.kubernetes.io/name: duramen
+rules:
+  # The preStop hook tells a scale-down from a restart.
+  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [duramen], verbs: [get]}
+  # A starting node finds its zone.
+  - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: duramen
+  labels:
+    app.kubernetes.io/name: duramen
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: duramen}
+subjects:
+  - {kind: ServiceAccount, name: duramen}  # of this namespace
+---
 # Gives each pod a name that outlives its address. A pod is ready only when it has found a majority,
-# so the names must be there before that.
+# so the names must be there before that, and while a terminating pod waits until it can be spared.
 apiVersion: v1
 kind: Service
 metadata:
   name: duramen-nodes
-  labels: {app.kubernetes.io/name: duramen}
+  labels:
+    app.kubernetes.io/name: duramen
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -50,11 +82,14 @@ apiVersion: v1
 kind: Service
 metadata:
   name: duramen
-  labels: {app.kubernetes.io/name: duramen}
+  labels:
+    app.kubernetes.io/name: duramen
 spec:
   selector: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
   ports:
-    - {name: resp, port: 7379}
+    - name: resp
+      port: 7379
+      targetPort: 7379
     - {name: http, port: 7380}
     - {name: sentinel, port: 26379}
 ---
@@ -62,29 +97,35 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: duramen
-  labels: {app.kubernetes.io/name: duramen}
+  labels:
+    app.kubernetes.io/name: duramen
 spec:
   serviceName: duramen-nodes
   replicas: 3
-  # One pod alone never gets ready, so none may wait for another. Updates still go one pod at a time.
+  # One pod alone never gets ready, so none may wait for another. An update then terminates a pod even while another
+  # is down, and only the preStop hook keeps it running.
   podManagementPolicy: Parallel
-  minReadySeconds: 30  # for a pod to catch up, before an update stops the next
+  minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: node}
+      labels:
+        app.kubernetes.io/component: node
+        app.kubernetes.io/name: duramen
     spec:
       enableServiceLinks: false  # their variables would begin with DURAMEN_, as settings do
-      automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      terminationGracePeriodSeconds: 120  # to hand over what it leads, and to write a checkpoint
+        runAsGroup: 10001
+        runAsNonRoot: true
+        runAsUser: 10001
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: duramen
+      automountServiceAccountToken: true
+      terminationGracePeriodSeconds: 604800  # bounds the preStop hook
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -103,8 +144,10 @@ spec:
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           terminationMessagePolicy: FallbackToLogsOnError
           args:
             - serve
@@ -113,6 +156,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # Kubernetes 1.35 and later copy this label from the machine. Without it the node asks the API.
+            - name: DURAMEN_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - {name: DURAMEN_KUBERNETES_SERVICE, value: duramen-nodes}
             - name: NODES
               value: duramen-nodes.$(NAMESPACE).svc.cluster.local
             - {name: DURAMEN_LISTEN, value: "0.0.0.0:7379"}
@@ -143,7 +190,12 @@ spec:
             - {name: http, containerPort: 7380}
             - {name: peer, containerPort: 7381}
             - {name: sentinel, containerPort: 26379}
-          # These paths need no password. HTTP is served when the node has joined and replayed its WAL.
+          lifecycle:
+            # Keeps the node running until the cluster can spare it. After a scale-down it removes the member.
+            preStop:
+              exec:
+                command: [duramen, drain, --kubernetes, --node, "127.0.0.1:7380"]
+          # These paths need no password, and answer while the node joins or replays its WAL.
           startupProbe:
             httpGet: {path: /health/live, port: http, scheme: HTTP}
             periodSeconds: 2
@@ -154,9 +206,10 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 120  # a node that hangs is not waited for
           # With full disks the pods stay in the service, so that clients can read, and delete keys.
           readinessProbe:
-            httpGet: {path: "/health/ready?for=reads", port: http, scheme: HTTP}
+            httpGet: {path: "/health/synced?for=reads", port: http, scheme: HTTP}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
@@ -183,7 +236,8 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: duramen-backup
-  labels: {app.kubernetes.io/name: duramen}
+  labels:
+    app.kubernetes.io/name: duramen
 spec:
   schedule: "17 * * * *"
   concurrencyPolicy: Forbid
@@ -194,26 +248,31 @@ spec:
       activeDeadlineSeconds: 10800
       template:
         metadata:
-          labels: {app.kubernetes.io/name: duramen, app.kubernetes.io/component: backup}
+          labels:
+            app.kubernetes.io/component: backup
+            app.kubernetes.io/name: duramen
         spec:
           restartPolicy: Never
           enableServiceLinks: false  # their variables would begin with DURAMEN_, as settings do
-          automountServiceAccountToken: false
           securityContext:
-            runAsNonRoot: true
-            runAsUser: 10001
-            runAsGroup: 10001
             fsGroup: 10001
             fsGroupChangePolicy: OnRootMismatch
-            seccompProfile: {type: RuntimeDefault}
+            runAsGroup: 10001
+            runAsNonRoot: true
+            runAsUser: 10001
+            seccompProfile:
+              type: RuntimeDefault
+          automountServiceAccountToken: false
           containers:
             - name: backup
               image: duramen:local
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
+                capabilities:
+                  drop:
+                  - ALL
                 readOnlyRootFilesystem: true
-                capabilities: {drop: [ALL]}
               terminationMessagePolicy: FallbackToLogsOnError
               args: [backup, --node, "duramen:7380", --dir, "/var/backups/duramen", --keep, "24"]
               env:

@@ -1,14 +1,15 @@
 # docs/operations/containers.md explains how to run the chart.
 ---
-# Nodes of the cluster. Three survive the loss of one. Remove a member before you lower this.
+# Nodes of the cluster. Three survive the loss of one. Lowering this removes the members of the last pods.
 replicaCount: 3
 
 image:
   # Build packaging/container/Dockerfile, and push it to your registry.
+  registry: ""  # or global.imageRegistry; both are ignored if the repository names a registry
   repository: duramen
   tag: local
   pullPolicy: IfNotPresent
-  pullSecrets: []
+  pullSecrets: []  # also imagePullSecrets and global.imagePullSecrets
 
 storage:
   size: 20Gi  # of each node's volume
@@ -30,6 +31,7 @@ tls:
   # A Secret with tls.crt and tls.key. With it, the ports for clients accept only TLS.
   existingSecret: ""
   caKey: ca.crt  # the key of the certificate's CA in that Secret; empty: a public CA
+  serverName: ""  # the name that backups and commands expect in the certificate, if it cannot have the service's and the pods'
 
 backup:
   # scheduled: full backups by a CronJob. continuous: a Deployment, for restores to any second. none: no backup.
@@ -58,12 +60,74 @@ monitoring:
 # Further flags of `duramen serve`, as in {replicas: 5, log-format: json}. {sentinel-listen: "off"} closes port 26379.
 settings: {}
 
-# How long an update lets a ready pod catch up before it stops the next one.
-minReadySeconds: 30
+# How long an update watches a ready pod before it goes on. Kubernetes before 1.34 ignores this.
+minReadySeconds: 10
+# How long a terminating pod waits until the cluster can spare it: a week. Kubernetes then kills it.
+terminationGracePeriodSeconds: 604800
+# An upgrade from the chart of 0.9.0 is refused while a pod is down, because those pods do not wait. This allows it.
+upgradeWhileDegraded: false
 
-# required: each node needs a machine of its own. preferred: nodes may share one.
+podDisruptionBudget:
+  enabled: true
+  maxUnavailable: 1  # or minAvailable
+  unhealthyPodEvictionPolicy: ""
+
+serviceAccount:
+  create: true
+  # Backups use the account too if it has a name or annotations here, such as a role for S3.
+  name: ""
+  annotations: {}
+  automount: true  # without the token, nodes notice no scale-down, and before Kubernetes 1.35 learn no zone
+rbac:
+  create: true  # a Role that reads this StatefulSet's scale and the namespace's EndpointSlices
+
+service:
+  type: ClusterIP
+  port: 7379  # of RESP
+  annotations: {}
+  nodePort: 0
+  clusterIP: ""
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  appProtocol: ""
+
+# Any of enabled, ingress, egress, labels and annotations creates a NetworkPolicy for the nodes. It adds what the cluster itself needs.
+networkPolicy: {}
+
+# required: each node needs a machine of its own. preferred: nodes may share one. A podAntiAffinity in `affinity` replaces this.
 antiAffinity: required
+affinity: {}  # backups get its nodeAffinity
+topologySpreadConstraints: []
+extraInitContainers: []
+extraContainers: []
+workloadAnnotations: {}  # of the StatefulSet
+
+# These apply to the pods of nodes and of backups.
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
+runtimeClassName: ""
+podAnnotations: {}
+podLabels: {}
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+env: {}  # NAME: value, or NAME: {valueFrom: ...}
+extraVolumes: []
+extraVolumeMounts: []
+
+commonLabels: {}
+# Set these at the install only: under another name the pods do not find their volumes.
+nameOverride: ""
+fullnameOverride: ""
 clusterDomain: cluster.local
 listenHost: 0.0.0.0  # "[::]" for IPv6

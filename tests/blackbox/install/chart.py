@@ -1,20 +1,15 @@
 #!/usr/bin/env python3
 """The Helm chart: the files that are generated from it, its pods with TLS, and an API server that installs it.
 
-That server has no kubelet, so it starts no pod."""
+That server has no kubelet, so it starts no pod: rollouts.py does that."""
 
 import base64
-import contextlib
 import filecmp
 import json
 import os
-import shutil
 import ssl
-import subprocess
 import sys
-import time
 import urllib.request
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -23,32 +18,16 @@ import yaml
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import private  # noqa: E402
 from containers import NAMESPACE, Kubernetes, possible, read  # noqa: E402
+from control_plane import CHART, api_server, call, need, render  # noqa: E402
 from lib import SOURCE, Client, check, eventually, labels, main, skip, temp_folder  # noqa: E402
 from pki import cert  # noqa: E402
 
 TEST_LABELS = ["long"]
 
 PACKAGING = os.path.join(SOURCE, "packaging")
-CHART = os.path.join(PACKAGING, "helm", "duramen")
 EVERYTHING = ("replicaCount=5,storage.size=1Ti,storage.className=fast,resources.limits.memory=8Gi,antiAffinity=preferred,"
               "tls.existingSecret=certificate,backup.mode=continuous,backup.s3.url=s3://bucket/prefix,backup.s3.existingSecret=s3,"
               "monitoring.enabled=true,monitoring.labels.release=prometheus,settings.replicas=5,nodeSelector.disk=ssd")
-
-
-def need(*tools: str) -> None:
-    missing = [tool for tool in tools if not shutil.which(tool)]
-    if missing:
-        skip("it needs " + ", ".join(missing))
-
-
-def call(*command: str, code: int = 0) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
-    check(done.returncode == code and "Warning" not in done.stderr, command, done.stdout, done.stderr)
-    return done.stdout if code == 0 else done.stderr
-
-
-def render(values: str, release: str = "duramen", namespace: str = NAMESPACE) -> list[Any]:
-    return [each for each in yaml.safe_load_all(call("helm", "template", release, CHART, "-n", namespace, "--set", values)) if each]
 
 
 def test_the_generated_files_are_current() -> None:
@@ -151,34 +130,6 @@ def test_the_pods_run_with_tls_and_a_continuous_backup() -> None:
         check(backup.runs(), backup.log())
 
 
-@contextlib.contextmanager
-def api_server() -> Iterator[None]:
-    """On loopback, in this test's own network namespace. KUBECONFIG names it."""
-    folder = temp_folder()
-    call("openssl", "genrsa", "-out", folder + "/key", "2048")
-    Path(folder, "tokens").write_text("of-this-test,test,1,system:masters\n")
-    Path(folder, "config").write_text(json.dumps({
-        "apiVersion": "v1", "kind": "Config", "current-context": "test",
-        "clusters": [{"name": "test", "cluster": {"server": "https://127.0.0.1:6443", "certificate-authority": "apiserver.crt"}}],
-        "users": [{"name": "test", "user": {"token": "of-this-test"}}],
-        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": NAMESPACE}}]}))
-    os.chmod(folder + "/config", 0o600)
-    os.environ.update(KUBECONFIG=folder + "/config", HOME=folder)
-    with contextlib.ExitStack() as stack:
-        log = stack.enter_context(open(os.path.join(folder, "log"), "wb"))
-        for command in (["etcd", "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379"],
-                        ["kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address=127.0.0.1", "--cert-dir=.",
-                         "--advertise-address=10.99.0.254", "--service-cluster-ip-range=10.96.0.0/24", "--token-auth-file=tokens",
-                         "--service-account-key-file=key", "--service-account-signing-key-file=key",
-                         "--service-account-issuer=test"]):
-            server = stack.enter_context(subprocess.Popen(command, cwd=folder, stdout=log, stderr=log))
-            stack.callback(server.kill)
-        create = ["kubectl", "create", "namespace", NAMESPACE]
-        eventually(lambda: time.sleep(1) or subprocess.run(create, capture_output=True).returncode == 0, 180, "the API server answers")
-        call("kubectl", "label", "namespace", NAMESPACE, "pod-security.kubernetes.io/warn=restricted")
-        yield
-
-
 def operator_resource(kind: str) -> str:
     """Stands in for a resource of the Prometheus Operator, and takes any fields."""
     path, group, plural = os.path.join(temp_folder(), "resource.json"), "monitoring.coreos.com", kind.lower() + "s"
@@ -242,10 +193,7 @@ def test_a_new_storage_size_keeps_the_pods() -> None:
                 if [owner["uid"] for owner in pod.get("ownerReferences", [])] == [nodes["metadata"]["uid"]]
                 and pod["labels"]["controller-revision-hash"] == nodes["status"].get("updateRevision")}
 
-    with api_server(), contextlib.ExitStack() as stack:
-        command = ["kube-controller-manager", "--kubeconfig", os.environ["KUBECONFIG"], "--secure-port=0", "--leader-elect=false",
-                   "--controllers=statefulset,garbagecollector,serviceaccount"]
-        stack.callback(stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL)).kill)
+    with api_server("statefulset,garbagecollector,serviceaccount"):
         call("helm", "install", "duramen", CHART, "--set", "storage.size=1Gi")
         eventually(lambda: len(pods_of_the_set()) == 3, what="three pods")
         before = pods_of_the_set()

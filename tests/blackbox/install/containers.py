@@ -152,7 +152,7 @@ class Kubernetes(Deployment):
     def __init__(self, manifest=None):
         super().__init__()
         self.secrets = {"duramen": SECRET}
-        self.objects = {(each["kind"], each["metadata"]["name"]): each["spec"] for each in manifest or read("kubernetes.yaml")}
+        self.objects = {(each["kind"], each["metadata"]["name"]): each.get("spec") for each in manifest or read("kubernetes.yaml")}
         self.set = self.objects["StatefulSet", "duramen"]
         self.main = self.set["template"]["spec"]["containers"][0]
         self.claims = {}
@@ -160,12 +160,15 @@ class Kubernetes(Deployment):
         service = ["duramen", "duramen." + NAMESPACE, "duramen.%s.svc.cluster.local" % NAMESPACE]
         self.http_names = lambda node: node.names + service
 
+    def names_of(self, pod):
+        short = "%s.%s" % (pod, self.set["serviceName"])
+        return ["%s.%s.svc.cluster.local" % (short, NAMESPACE), short]
+
     def node(self, number):
         name = "duramen-%d" % number
-        short = "%s.%s" % (name, self.set["serviceName"])
         claims = [{"name": claim["metadata"]["name"], "persistentVolumeClaim": {"claimName": name}}
                   for claim in self.set["volumeClaimTemplates"]]
-        return self.pod(name, self.set["template"]["spec"], claims, ["%s.%s.svc.cluster.local" % (short, NAMESPACE), short])
+        return self.pod(name, self.set["template"]["spec"], claims, self.names_of(name))
 
     def volume(self, volume, group):
         """As a kubelet prepares one: it belongs to root and to the pod's fsGroup."""
@@ -190,7 +193,7 @@ class Kubernetes(Deployment):
         for variable in container["env"]:
             source = variable.get("valueFrom", {})
             if "fieldRef" in source:
-                env[variable["name"]] = fields[source["fieldRef"]["fieldPath"]]
+                env[variable["name"]] = fields.get(source["fieldRef"]["fieldPath"], "")  # a label may be absent
             elif "secretKeyRef" in source:
                 env[variable["name"]] = SECRET[source["secretKeyRef"]["key"]]
             else:
@@ -372,7 +375,7 @@ def test_kubernetes():
 
 def test_what_only_kubernetes_would_notice():
     """What the test above takes for granted: pods start together and have names before they are ready."""
-    objects = {(each["kind"], each["metadata"]["name"]): each["spec"] for each in read("kubernetes.yaml")}
+    objects = {(each["kind"], each["metadata"]["name"]): each.get("spec") for each in read("kubernetes.yaml")}
     nodes = objects["StatefulSet", "duramen"]
     headless = objects["Service", nodes["serviceName"]]
     check(nodes["podManagementPolicy"] == "Parallel" and headless["clusterIP"] == "None" and headless["publishNotReadyAddresses"])

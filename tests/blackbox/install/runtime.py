@@ -32,7 +32,7 @@ HOSTS_SIZE = 4096
 class Image:
     """What the last stage of the Dockerfile says."""
 
-    def __init__(self):
+    def __init__(self, program=DURAMEN):
         with open(os.path.join(FILES, "Dockerfile"), encoding="utf-8") as file:
             stage = re.split(r"^FROM ", file.read().replace("\\\n", " "), flags=re.M)[-1]
         said = dict(re.findall(r"^([A-Z]+) +(.*)", stage, re.M))
@@ -44,7 +44,7 @@ class Image:
         self.own_folders = re.search(r"install -d -o duramen -g duramen -m 0700 ([^&]*)", said["RUN"]).group(1).split()
         self.programs = temp_folder("duramen-image-")
         os.chmod(self.programs, 0o755)
-        shutil.copy(DURAMEN, os.path.join(self.programs, "duramen"))
+        shutil.copy(program, os.path.join(self.programs, "duramen"))
 
     def new_volume(self, path):
         """As Docker makes one: like the image's folder at that path."""

@@ -1,8 +1,22 @@
+{{- define "duramen.backupPlace" -}}
+{{ include "duramen.pod" . }}
+automountServiceAccountToken: false
+{{- with (.Values.affinity | default dict).nodeAffinity }}
+affinity:
+  nodeAffinity: {{- toYaml . | nindent 4 }}
+{{- end }}
+{{- end }}
+
 {{- define "duramen.backupPod" -}}
 {{- $name := include "duramen.name" . -}}
 {{- $backup := .Values.backup -}}
 {{- $hasCa := and .Values.tls.existingSecret .Values.tls.caKey -}}
-{{ include "duramen.pod" . }}
+{{- $account := .Values.serviceAccount | default dict -}}
+{{ include "duramen.backupPlace" . }}
+{{- /* Without either, backups keep the account `default`, to which users of 0.9.0 have given their role for S3. */}}
+{{- if or $account.name $account.annotations }}
+serviceAccountName: {{ include "duramen.serviceAccount" . }}
+{{- end }}
 containers:
   - name: backup
     {{- include "duramen.container" . | nindent 4 }}
@@ -22,7 +36,9 @@ containers:
       {{- if $hasCa }}
       - {name: tls, mountPath: /var/lib/duramen-tls, readOnly: true}
       {{- end }}
+      {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 6 }}{{ end }}
 volumes:
+  {{- with .Values.extraVolumes }}{{ toYaml . | nindent 2 }}{{ end }}
   - {name: scratch, emptyDir: {}}
   {{- if not $backup.s3.url }}
   - name: backups
@@ -36,7 +52,7 @@ volumes:
 
 {{- define "duramen.bindPod" -}}
 restartPolicy: Never
-{{ include "duramen.pod" . }}
+{{ include "duramen.backupPlace" . }}
 containers:
   - name: bind
     {{- include "duramen.container" . | nindent 4 }}
@@ -51,28 +67,30 @@ volumes:
 
 {{- $name := include "duramen.name" . }}
 {{- $label := include "duramen.label" . }}
+{{- $metadata := include "duramen.metadata" (dict "root" .) }}
 {{- if and (ne .Values.backup.mode "none") (not .Values.backup.s3.url) }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: {{ $name }}-backups
-  labels: { {{- $label }}}
+  {{- $metadata | nindent 2 }}
   annotations: {helm.sh/resource-policy: keep}
 spec:
   {{- include "duramen.claim" .Values.backup.storage | nindent 2 }}
 {{- if and (eq .Values.backup.mode "scheduled") .Values.backup.storage.bindAtInstall }}
 {{- $pod := include "duramen.bindPod" . }}
+{{- $podMetadata := include "duramen.podMetadata" (dict "root" . "component" "bind") }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-bind-{{ sha256sum $pod | trunc 8 }}  # the pod of a Job cannot be changed, so an upgrade makes a new Job
-  labels: { {{- $label }}}
+  name: {{ $name }}-bind-{{ print $podMetadata $pod | sha256sum | trunc 8 }}  # the pod of a Job cannot be changed, so an upgrade makes a new Job
+  {{- $metadata | nindent 2 }}
 spec:
   template:
     metadata:
-      labels: { {{- $label }}, app.kubernetes.io/component: bind}
+      {{- $podMetadata | nindent 6 }}
     spec:
       {{- $pod | nindent 6 }}
 {{- end }}
@@ -83,7 +101,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $name }}-backup
-  labels: { {{- $label }}}
+  {{- $metadata | nindent 2 }}
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
   concurrencyPolicy: Forbid
@@ -94,7 +112,7 @@ spec:
       activeDeadlineSeconds: {{ int .Values.backup.timeoutSeconds }}
       template:
         metadata:
-          labels: { {{- $label }}, app.kubernetes.io/component: backup}
+          {{- include "duramen.podMetadata" (dict "root" . "component" "backup") | nindent 10 }}
         spec:
           restartPolicy: Never
           {{- include "duramen.backupPod" . | nindent 10 }}
@@ -104,7 +122,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ $name }}-backup
-  labels: { {{- $label }}}
+  {{- $metadata | nindent 2 }}
 spec:
   replicas: 1
   strategy: {type: Recreate}
@@ -112,10 +130,7 @@ spec:
     matchLabels: { {{- $label }}, app.kubernetes.io/component: continuous-backup}
   template:
     metadata:
-      labels: { {{- $label }}, app.kubernetes.io/component: continuous-backup}
-      {{- with include "duramen.passwordChecksum" . }}
-      annotations: {{ . }}
-      {{- end }}
+      {{- include "duramen.podMetadata" (dict "root" . "component" "continuous-backup") | nindent 6 }}
     spec:
       {{- include "duramen.backupPod" . | nindent 6 }}
 {{- end }}

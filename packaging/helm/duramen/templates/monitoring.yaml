@@ -1,11 +1,11 @@
 {{- if .Values.monitoring.enabled }}
 {{- $name := include "duramen.name" . }}
-{{- $labels := merge (dict "app.kubernetes.io/name" $name) .Values.monitoring.labels }}
+{{- $metadata := include "duramen.metadata" (dict "root" . "labels" .Values.monitoring.labels) }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
-  labels: {{- toYaml $labels | nindent 4 }}
+  {{- $metadata | nindent 2 }}
 spec:
   selector:
     matchLabels: {{ include "duramen.nodeLabels" . }}
@@ -22,7 +22,7 @@ spec:
       {{- if .Values.tls.existingSecret }}
       scheme: https
       tlsConfig:
-        serverName: {{ $name }}
+        serverName: {{ .Values.tls.serverName | default $name }}
         {{- if .Values.tls.caKey }}
         ca:
           secret: {name: {{ .Values.tls.existingSecret }}, key: {{ .Values.tls.caKey }}}
@@ -37,6 +37,6 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
-  labels: {{- toYaml $labels | nindent 4 }}
+  {{- $metadata | nindent 2 }}
 spec: {{- .Files.Get "files/alerts.yaml" | fromYaml | toYaml | nindent 2 }}
 {{- end }}

@@ -3,39 +3,54 @@
 {{- $sentinel := include "duramen.sentinelPort" . }}
 {{- $tls := .Values.tls.existingSecret }}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty $tls)) }}
+{{- $budget := .Values.podDisruptionBudget | default dict }}
+{{- $pods := printf "%s-nodes.$(NAMESPACE).svc.%s" $name .Values.clusterDomain }}
+{{- include "duramen.refuseUnsafeUpgrade" . }}
+{{- if dig "enabled" true $budget }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $name }}
-  labels: { {{- include "duramen.label" . }}}
+  {{- include "duramen.metadata" (dict "root" .) | nindent 2 }}
 spec:
-  maxUnavailable: 1
+  {{- if kindIs "invalid" $budget.minAvailable }}
+  maxUnavailable: {{ dig "maxUnavailable" 1 $budget }}
+  {{- else }}
+  minAvailable: {{ $budget.minAvailable }}
+  {{- end }}
+  {{- with $budget.unhealthyPodEvictionPolicy }}
+  unhealthyPodEvictionPolicy: {{ . }}
+  {{- end }}
   selector:
     matchLabels: {{ $labels }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  labels: { {{- include "duramen.label" . }}}
+  {{- include "duramen.metadata" (dict "root" . "annotations" .Values.workloadAnnotations) | nindent 2 }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicaCount }}
-  # One pod alone never gets ready, so none may wait for another. Updates still go one pod at a time.
+  # One pod alone never gets ready, so none may wait for another. An update then terminates a pod even while another
+  # is down, and only the preStop hook keeps it running.
   podManagementPolicy: Parallel
-  minReadySeconds: {{ int .Values.minReadySeconds }}  # for a pod to catch up, before an update stops the next
+  minReadySeconds: {{ int .Values.minReadySeconds }}
   selector:
     matchLabels: {{ $labels }}
   template:
     metadata:
-      labels: {{ $labels }}
-      {{- with include "duramen.passwordChecksum" . }}
-      annotations: {{ . }}
-      {{- end }}
+      {{- include "duramen.podMetadata" (dict "root" . "component" "node") | nindent 6 }}
     spec:
       {{- include "duramen.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 120  # to hand over what it leads, and to write a checkpoint
+      serviceAccountName: {{ include "duramen.serviceAccount" . }}
+      automountServiceAccountToken: {{ dig "automount" true (.Values.serviceAccount | default dict) }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 604800 | int }}  # bounds the preStop hook
+      {{- $affinity := .Values.affinity | default dict }}
       affinity:
+        {{- with $affinity }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- if not (hasKey $affinity "podAntiAffinity") }}
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -51,6 +66,13 @@ spec:
                 labelSelector:
                   matchLabels: {{ $labels }}
             {{- end }}
+        {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.extraInitContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: duramen
           {{- include "duramen.container" . | nindent 10 }}
@@ -67,6 +89,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # Kubernetes 1.35 and later copy this label from the machine. Without it the node asks the API.
+            - name: DURAMEN_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - {name: DURAMEN_KUBERNETES_SERVICE, value: {{ $name }}-nodes}
             - name: NODES
               value: {{ include "duramen.domain" . }}
             - {name: DURAMEN_{{ if $tls }}TLS_{{ end }}LISTEN, value: "{{ .Values.listenHost }}:7379"}
@@ -77,6 +103,10 @@ spec:
             - {name: DURAMEN_PEER, value: "{{ .Values.listenHost }}:7381"}
             - name: DURAMEN_ADVERTISE_PEER
               value: $(DURAMEN_NAME).$(NODES):7381
+            {{- if ne $pods (include "duramen.domain" .) }}
+            - name: DURAMEN_ADVERTISE_RESP
+              value: $(DURAMEN_NAME).{{ $pods }}:7379
+            {{- end }}
             {{- if gt (int .Values.replicaCount) 1 }}
             # The same list in every pod, however many there are. A cluster is founded only if all of these have
             # empty volumes, so a pod that has lost its volume never founds a second one.
@@ -87,7 +117,10 @@ spec:
             {{- end }}
             # Names by which HTTP clients come. The pod's address and its advertised name need no entry.
             - name: DURAMEN_ALLOWED_HOSTS
-              value: "{{ $name }},{{ $name }}.$(NAMESPACE),{{ $name }}.$(NAMESPACE).svc,\
+              value: "{{ $name }},{{ $name }}.$(NAMESPACE),{{ $name }}.$(NAMESPACE).svc,{{ with .Values.tls.serverName }}{{ . }},{{ end }}\
+                {{- if ne $pods (include "duramen.domain" .) }}
+                $(DURAMEN_NAME).{{ $pods }},\
+                {{- end }}
                 {{ $name }}.$(NAMESPACE).svc.{{ .Values.clusterDomain }},$(DURAMEN_NAME).{{ $name }}-nodes
                 {{- with get .Values.settings "allowed-hosts" }},{{ join "," . }}{{ end }}"
             - name: DURAMEN_CLUSTER_SECRET_FILE
@@ -110,7 +143,12 @@ spec:
             {{- with $sentinel }}
             - {name: sentinel, containerPort: {{ . }}}
             {{- end }}
-          # These paths need no password. HTTP is served when the node has joined and replayed its WAL.
+          lifecycle:
+            # Keeps the node running until the cluster can spare it. After a scale-down it removes the member.
+            preStop:
+              exec:
+                command: [duramen, drain, --kubernetes, --node, "127.0.0.1:7380"{{ if $tls }}, --sni, {{ .Values.tls.serverName | default $name }}{{ end }}]
+          # These paths need no password, and answer while the node joins or replays its WAL.
           startupProbe:
             httpGet: {path: /health/live, port: http, scheme: {{ $scheme }}}
             periodSeconds: 2
@@ -121,9 +159,10 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 120  # a node that hangs is not waited for
           # With full disks the pods stay in the service, so that clients can read, and delete keys.
           readinessProbe:
-            httpGet: {path: "/health/ready?for=reads", port: http, scheme: {{ $scheme }}}
+            httpGet: {path: "/health/synced?for=reads", port: http, scheme: {{ $scheme }}}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
@@ -134,7 +173,10 @@ spec:
             {{- if $tls }}
             - {name: tls, mountPath: /var/lib/duramen-tls, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
         - name: secrets
           secret: {secretName: {{ include "duramen.secret" . }}, defaultMode: 288}  # 0440: a node refuses a secret that all can read
         {{- if $tls }}

@@ -5,7 +5,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
-  labels: { {{- include "duramen.label" . }}}
+  {{- include "duramen.metadata" (dict "root" .) | nindent 2 }}
   annotations: {helm.sh/resource-policy: keep}  # as the volumes are kept
 data:
   secret: {{ $old.secret | default (randAlphaNum 64 | b64enc) }}

@@ -1,11 +1,12 @@
 {{- $name := include "duramen.name" . }}
+{{- $service := .Values.service | default dict }}
 # Gives each pod a name that outlives its address. A pod is ready only when it has found a majority,
-# so the names must be there before that.
+# so the names must be there before that, and while a terminating pod waits until it can be spared.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-nodes
-  labels: { {{- include "duramen.label" . }}}
+  {{- include "duramen.metadata" (dict "root" .) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -23,8 +24,16 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: { {{- include "duramen.label" . }}}
+  {{- include "duramen.metadata" (dict "root" . "annotations" $service.annotations) | nindent 2 }}
 spec:
+  {{- if ne ($service.type | default "ClusterIP") "ClusterIP" }}
+  type: {{ $service.type }}
+  {{- end }}
+  {{- range $field := list "clusterIP" "loadBalancerClass" "loadBalancerSourceRanges" }}
+  {{- with get $service $field }}
+  {{ $field }}: {{ toJson . }}
+  {{- end }}
+  {{- end }}
   {{- if gt (int .Values.replicaCount) 1 }}
   selector: {{ include "duramen.nodeLabels" . }}
   {{- else }}
@@ -32,7 +41,15 @@ spec:
   selector: {statefulset.kubernetes.io/pod-name: {{ $name }}-0}
   {{- end }}
   ports:
-    - {name: resp, port: 7379}
+    - name: resp
+      port: {{ include "duramen.respPort" . }}
+      targetPort: 7379
+      {{- if and $service.nodePort (has $service.type (list "NodePort" "LoadBalancer")) }}
+      nodePort: {{ int $service.nodePort }}
+      {{- end }}
+      {{- with $service.appProtocol }}
+      appProtocol: {{ . }}
+      {{- end }}
     - {name: http, port: 7380}
     {{- with include "duramen.sentinelPort" . }}
     - {name: sentinel, port: {{ . }}}
