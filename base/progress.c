@@ -9,6 +9,8 @@ enum { WATCH_MS = 15 };
 struct progress {
     void (*listener)(void *ctx);
     void *ctx;
+    progress_phase_fn *on_phase;
+    void *phase_ctx;
     struct thread watchdog;
     pthread_t owner;
     /* While the watchdog runs, the owner holds this lock unless it has delegated. */
@@ -76,6 +78,17 @@ void progress_stop_watchdog(void)
     ASSERT(!thread.delegates);
     thread_stop(&thread.watchdog);
     pthread_mutex_unlock(&thread.lock);
+}
+
+void progress_phase(const char *name, uint64_t done_bytes, uint64_t total_bytes)
+{
+    if (thread.on_phase != NULL) thread.on_phase(thread.phase_ctx, name, done_bytes, total_bytes);
+}
+
+void progress_follow_phases(progress_phase_fn *on_phase, void *ctx)
+{
+    thread.on_phase = on_phase;
+    thread.phase_ctx = ctx;
 }
 
 void progress_copy_large(void *to, const void *from, size_t size)

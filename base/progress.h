@@ -3,6 +3,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <string.h>
 
 /* Long loops report that they advance, so that the thread's owner can tell others that it does not hang.
@@ -23,6 +24,14 @@ void progress_delegate(bool delegates);
 /* The calling thread must have a listener, and must not have delegated. Without a free thread nothing is watched. */
 void progress_start_watchdog(void);
 void progress_stop_watchdog(void);
+
+/* A node's start names what it is doing, for its log and its health probes. `name` is a constant, such as "replaying
+ * the WAL". A total of 0 means that the size of the work is unknown. */
+typedef void progress_phase_fn(
+    void *ctx, const char *name, uint64_t done_bytes, uint64_t total_bytes);
+void progress_phase(const char *name, uint64_t done_bytes, uint64_t total_bytes);
+/* Sets who gets the phases of the calling thread; NULL: nobody. */
+void progress_follow_phases(progress_phase_fn *on_phase, void *ctx);
 
 void progress_copy_large(void *to, const void *from, size_t size);
 
