@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/progress.h"
 #include "storage/engine_internal.h"
 #include "storage/engine_meta.h"
 #include "storage/kv_check.h"
@@ -424,6 +425,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     if (config->checker != NULL)
         TRY(scrub_set_checker(&engine->scrub, config->checker, config->ranges - config->local));
     engine->sources.config = engine->sinks.config = streams_config_of(engine);
+    progress_phase("opening the WAL", 0, 0);
     TRY(open_log(engine, report, fresh));
     engine_check_room_at_start(engine);
     return scrub_set_running(&engine->scrub, config->scrub && config->background);
@@ -485,6 +487,7 @@ enum err engine_shorten_log(struct engine *engine)
     uint64_t segments = wal_segment(engine->wal) - engine->segment;
     uint64_t bytes_max = engine->config.log_bytes_max;
     if (bytes_max == 0 || segments * slot_size(engine) <= bytes_max) return OK;
+    progress_phase("writing a checkpoint", 0, 0);
     enum err err = drain(engine, UINT64_MAX);
     return err == ERR_FULL ? OK : err; /* a node on a full disk has to start */
 }

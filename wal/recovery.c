@@ -4,6 +4,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/logger.h"
+#include "base/progress.h"
 #include "wal/wal_internal.h"
 
 /* Recovery: which slots have the log, where it ends, and whether that is a torn tail or damage.
@@ -462,6 +463,11 @@ static enum err scan_segment(struct recovery *r, size_t index, bool *stop_out)
     struct expect expect = expectation(segment);
     uint64_t offset = DISK_BLOCK;
     lsn_t applied = r->config->applied;
+    uint64_t before = 0, total = 0; /* bytes of the chain's files */
+    for (size_t i = 0; i < r->chain_count; i++) {
+        if (i == index) before = total;
+        total += r->chain[i]->slot->size;
+    }
     window_seek(&r->window, slot->file, slot->size);
     for (;;) {
         if (after != NULL && offset == after->header.prev_end_offset &&
@@ -472,6 +478,7 @@ static enum err scan_segment(struct recovery *r, size_t index, bool *stop_out)
         enum err err = window_batch(&r->window, r->seed, offset, &expect, &header, &records);
         if (err == ERR_NOMEM) return err;
         if (err == OK) {
+            progress_phase("replaying the WAL", before + offset, total);
             TRY(replay(r, records));
             slot_mark(slot, expect.first, offset, header.previous_crc);
             witness(r, header.promise, slot->number);
