@@ -20,6 +20,7 @@
 #include "base/json_writer.h"
 #include "base/logger.h"
 #include "base/output.h"
+#include "base/progress.h"
 #include "base/signals.h"
 #include "cluster/node/join.h"
 #include "cluster/node/level.h"
@@ -49,6 +50,7 @@
 #include "server/security/login.h"
 #include "server/security/secret.h"
 #include "server/shutdown.h"
+#include "server/starting.h"
 #include "server/tls_ports.h"
 #include "server/turn.h"
 #include "server/unix_socket.h"
@@ -177,6 +179,13 @@ static int share_descriptors(struct server *server)
     return 0;
 }
 
+/* The node ignores the signals after SIGHUP: a script that was written for another program must not stop a store. */
+static sigset_t handled_signals(void)
+{
+    return SIGNAL_SET(SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO,
+        SIGXCPU, SIGPWR, SIGSTKFLT);
+}
+
 static int prepare_process(struct server *server)
 {
     heap_configure(server->config.machine_memory);
@@ -184,12 +193,11 @@ static int prepare_process(struct server *server)
     int code = share_descriptors(server);
     if (code != 0) return code;
 
-    /* The node ignores the signals after SIGHUP: a script that was written for another program must not stop a store.
-     * The mask is set before any thread is made, so that all threads inherit it. */
-    sigset_t signals = SIGNAL_SET(SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM,
-        SIGPROF, SIGIO, SIGXCPU, SIGPWR, SIGSTKFLT);
+    /* The mask is set before any thread is made, so that all threads inherit it. Whatever comes through signal_fd
+     * ends a start, so the other signals stay pending until the node serves. */
+    sigset_t signals = handled_signals(), stops = SIGNAL_SET(SIGTERM, SIGINT);
     pthread_sigmask(SIG_BLOCK, &signals, NULL);
-    server->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
+    server->signal_fd = signalfd(-1, &stops, SFD_CLOEXEC | SFD_NONBLOCK);
     if (server->signal_fd < 0 ||
         getrandom(server->run_id, sizeof server->run_id, 0) != (ssize_t)sizeof server->run_id ||
         getrandom(&server->io.seed, sizeof server->io.seed, 0) != (ssize_t)sizeof server->io.seed)
@@ -324,6 +332,12 @@ static struct node_config node_config_of(
     return node_config;
 }
 
+static bool repair(struct server *server, struct folder *folder, const char *why, bool patient)
+{
+    progress_phase("asking the other members to rebuild damaged data", 0, 0);
+    return rejoin_folder(server, folder, why, patient);
+}
+
 static int open_node(struct server *server, struct folder *folder)
 {
     const struct server_config *config = &server->config;
@@ -350,15 +364,16 @@ static int open_node(struct server *server, struct folder *folder)
     bool crashed = opening_begins(&opening, folder, server->signal_fd);
     /* if the others cannot do without this copy, it is tried once more */
     if (crashed && !unfinished &&
-        rejoin_folder(server, folder, "two starts in a row crashed while they opened it", false)) {
+        repair(server, folder, "two starts in a row crashed while they opened it", false)) {
         opening_ends(&opening);
         return EXIT_AGAIN;
     }
+    progress_phase("checking the store", 0, 0);
     enum err err = unfinished ? ERR_CORRUPT : node_open(&node_config, &report, &server->node);
     const char *detail = report.detail[0] != '\0' ? report.detail : report.log.detail;
     if (unfinished) detail = "a repair was interrupted";
     bool damaged = exit_code_of(err) == EXIT_DAMAGED || err == ERR_TRUNCATED;
-    bool renewed = damaged && rejoin_folder(server, folder, detail, true);
+    bool renewed = damaged && repair(server, folder, detail, true);
     opening_ends(&opening);
     if (renewed) return EXIT_AGAIN;
     if (err == ERR_UNSUPPORTED && report.detail[0] != '\0')
@@ -456,7 +471,7 @@ static void print_ready(const struct server *server)
     output_save("-", &line);
 }
 
-static int serve(struct server *server)
+static int serve(struct server *server, struct starting **starting)
 {
     uint32_t count;
     command_table(&count);
@@ -472,6 +487,10 @@ static int serve(struct server *server)
         return SERVER_FAIL(EXIT_USAGE,
             "--audit-log %s cannot be opened (%m); name a file that the node's user may write",
             server->config.audit_log);
+    sigset_t signals = handled_signals();
+    if (signalfd(server->signal_fd, &signals, 0) < 0)
+        return SERVER_FAIL(EXIT_FAILED, "the process cannot be set up: %m");
+    starting_stop(*starting);
     int code = turn_watch_node(server);
     if (code == 0) code = start_listening(server);
     if (code != 0) return code;
@@ -480,6 +499,9 @@ static int serve(struct server *server)
     server->started_ns = server_clock_ns(server);
     server->started_wall_ms = server->io.clock.wall_ms(server->io.clock.ctx);
     server->now_ns = server->started_ns;
+    starting_hand_over(*starting);
+    starting_close(*starting);
+    *starting = NULL;
     peer_log_advertised(server);
     print_ready(server);
     notify("READY=1\n");
@@ -563,9 +585,10 @@ static int open_disks(struct server *server, const struct folder *folder)
     return 0;
 }
 
-static int run_once(struct server_config *config, struct process *process)
+static int run_once(struct server_config *config, struct process *process, uint64_t began_ns)
 {
     struct folder folder = {0};
+    struct starting *starting = NULL;
     struct server *server = calloc(1, sizeof *server);
     if (server == NULL) return SERVER_FAIL(EXIT_FAILED, "out of memory");
     server->config = *config;
@@ -581,15 +604,19 @@ static int run_once(struct server_config *config, struct process *process)
     if (code == 0) code = process_settle(process, config);
     if (code == 0 && config->seccomp == SECCOMP_KILL && strncmp(process->filter, "on", 2) != 0)
         server->config.seccomp = SECCOMP_NO;
+    if (code == 0 && starting_open(server, began_ns, &starting) != OK)
+        code = SERVER_FAIL(EXIT_FAILED, "out of memory");
     if (code == 0) code = open_folder(server, &folder);
     if (code == 0) code = wal_ends_open(server);
+    if (code == 0 && config->join != NULL) progress_phase(STARTING_JOINS, 0, 0);
     if (code == 0) code = peer_settle(server, &folder);
     if (code == 0) code = open_disks(server, &folder);
     if (code == 0) code = turn_open_loop(server);
     if (code == 0) server->io.disk.set_wake(server->io.disk.ctx, turn_wake_loop, &server->op);
     if (code == 0) code = open_node(server, &folder);
     if (code == 0) process_log(process); /* not before: a refusal is to stand alone */
-    if (code == 0) code = serve(server);
+    if (code == 0) code = serve(server, &starting);
+    starting_close(starting);
     close_all(server, code == 0 && !server->shutdown.leaving);
     if (server->shutdown.deletes_data) shutdown_delete_data(server);
     free(server);
@@ -603,9 +630,10 @@ void server_know_commands(void)
 
 int server_run(struct server_config *config, struct process *process)
 {
+    uint64_t began_ns = clock_now_ns();
     int code;
     do {
-        code = run_once(config, process);
+        code = run_once(config, process, began_ns);
     } while (code == EXIT_AGAIN);
     return code == PEER_STOPPED ? 0 : code;
 }

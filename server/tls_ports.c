@@ -32,18 +32,13 @@ static bool is_same_address(const char *address, const char *other)
         strcmp(strrchr(address, ':'), ":0") != 0;
 }
 
-static bool takes_plain(const struct server *server, const struct tls_port *port)
-{
-    return port->shared && !server->config.require_tls;
-}
-
 /* `plain_text_out`: where plain clients are served, if the port is shared. */
 static int bind_port(struct server *server, struct tls_port *port, const char *flag,
     const char *address, const char *plain_address, char plain_text_out[sizeof port->text])
 {
     struct sockaddr_storage bound;
     port->shared = is_same_address(address, plain_address);
-    bool plain = takes_plain(server, port);
+    bool plain = tls_port_takes_plain(server, port);
     int code = address_bind(
         server, flag, address, plain, &port->fd, &bound, port->text, sizeof port->text);
     port->open = code == 0 && port->fd >= 0 && !server_is_loopback((const struct sockaddr *)&bound);
@@ -122,8 +117,10 @@ int tls_ports_listen(struct server *server)
         .loop = server->loop,
         .doors =
             {
-                {tls->resp.fd, takes_plain(server, &tls->resp), NULL, session_take, server},
-                {tls->http.fd, takes_plain(server, &tls->http), http_refusal, http_take, server},
+                {tls->resp.fd, tls_port_takes_plain(server, &tls->resp), NULL, session_take,
+                    server},
+                {tls->http.fd, tls_port_takes_plain(server, &tls->http), http_refusal, http_take,
+                    server},
                 {tls->sentinel_fd, tls->sentinel_takes_plain, NULL, session_take_for_sentinel,
                     server},
             },

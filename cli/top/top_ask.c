@@ -50,8 +50,9 @@ static json_t *ask(struct top_line *line, const char *path)
     enum err err = client_send(&request);
     json_t *answer = err == OK ? parse(buffer_view(&request.answer)) : NULL;
     buffer_deinit(&request.answer);
+    bool is_absent = err == ERR_CLOSED || strcmp(request.code, "unreachable") == 0;
     line->outcome = err == OK         ? TOP_ANSWERED
-        : err == ERR_CLOSED           ? TOP_SILENT
+        : is_absent                   ? TOP_SILENT
         : request.status == NOT_FOUND ? TOP_OLDER
                                       : TOP_REFUSED;
     return answer;

@@ -24,6 +24,11 @@ struct server_tls {
     uint64_t warned_ns; /* time of the last warning that the certificate expires */
 };
 
+static inline bool tls_port_takes_plain(const struct server *server, const struct tls_port *port)
+{
+    return port->shared && !server->config.require_tls;
+}
+
 enum { SERVER_TLS_DETAIL_MAX = 768 };
 
 /* Reads the node's TLS files. With `use`, they and the rules apply to all later handshakes. False: nothing has changed,

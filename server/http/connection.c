@@ -347,13 +347,18 @@ void connection_on_verdict(struct connection *connection, enum auth_result resul
 
 void http_take(void *ctx, int fd, struct loop_tls *tls)
 {
+    http_take_over(ctx, fd, tls, (struct bytes){0});
+}
+
+void http_take_over(struct server *server, int fd, struct loop_tls *tls, struct bytes received)
+{
     static const struct loop_stream_ops ops = {.on_data = on_data,
         .on_end = on_end,
         .on_sent = on_sent,
         .on_closed = on_closed,
         .paced = true,
         .may_nest = connection_may_nest};
-    struct http *http = ((struct server *)ctx)->http;
+    struct http *http = server->http;
     struct sockaddr_storage peer = {0};
     socklen_t size = sizeof peer;
     int one = 1;
@@ -385,6 +390,11 @@ void http_take(void *ctx, int fd, struct loop_tls *tls)
     list_append(&http->connections, &connection->link);
     http->stats->connections++;
     loop_start_tls(http->server->loop, &connection->stream, &ops, fd, tls);
+    if (received.size > 0) {
+        if (buffer_append(&connection->in, received.at, received.size) != OK)
+            connection_close(connection);
+        connection_wake(connection);
+    }
     place_count_memory(connection);
 }
 

@@ -12,6 +12,8 @@ enum { HTTP_CONNECTIONS_MAX = 1024 }; /* if descriptors allow; at most half from
 enum err http_open(struct server *server, int listen_fd) MUST_CHECK;
 /* Serves a connection; `ctx` is the server. */
 void http_take(void *ctx, int fd, struct loop_tls *tls);
+/* The same for a connection from which the bytes `received` were already read and decrypted. */
+void http_take_over(struct server *server, int fd, struct loop_tls *tls, struct bytes received);
 /* There must be no connections. */
 void http_close(struct server *server);
 /* For shutdown: accepts no new connection or request. Requests in progress are completed. */
