@@ -35,6 +35,7 @@ enum {
     LAST_HANDSHAKES_MS = 250, /* a connection cannot be handed over in the middle of one */
     CONNECTIONS_MAX = 128, /* at most half of them wait, so that probes always get in */
     READ_BYTES = 4096,
+    UNREAD_BYTES_MAX = 1 << 20,
     ALERT_BYTES_MAX = 1024,
     PORTS = 2,
 };
@@ -130,7 +131,7 @@ static struct loop_tls *release(struct starting *starting, struct early *early)
 static void close_with(struct starting *starting, struct early *early, const char *response)
 {
     /* a socket that is closed with unread bytes is reset, and the client may never see the response */
-    (void)!recv(early->fd, NULL, INT32_MAX, MSG_DONTWAIT | MSG_TRUNC);
+    (void)!recv(early->fd, NULL, UNREAD_BYTES_MAX, MSG_DONTWAIT | MSG_TRUNC);
     loop_turn_away(early->fd, release(starting, early), response);
 }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What probes, clients and the log get while a node starts (docs/operations/setup.md)."""
+"""What probes, clients and the log get while a node starts (docs/HTTP.md)."""
 
 import concurrent.futures
 import contextlib
