@@ -22,7 +22,9 @@ static const char suites_1_3[] =
     "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
 static const char suites_1_2[] = "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20";
 /* No finite fields: with those a client could order a tenth of a second of work for nothing. */
-static const char groups[] = "X25519:P-256:P-384:P-521";
+#define GROUPS "X25519:P-256:P-384:P-521"
+/* OpenSSL 3.5 has these. "?" lets it skip what it lacks; before 3.3 it refuses the whole list instead. */
+#define POST_QUANTUM_GROUPS "?X25519MLKEM768:?SecP256r1MLKEM768:?SecP384r1MLKEM1024"
 
 struct loading {
     struct tls_context *context;
@@ -140,6 +142,13 @@ static enum err load_authorities(struct loading *loading)
     return OK;
 }
 
+static bool set_groups(SSL_CTX *ssl)
+{
+    if (SSL_CTX_set1_groups_list(ssl, POST_QUANTUM_GROUPS ":" GROUPS) == 1) return true;
+    ERR_clear_error();
+    return SSL_CTX_set1_groups_list(ssl, GROUPS) == 1;
+}
+
 static bool set_rules(SSL_CTX *ssl, const struct tls_rules *rules)
 {
     static const unsigned char application[] = "duramen";
@@ -162,8 +171,7 @@ static bool set_rules(SSL_CTX *ssl, const struct tls_rules *rules)
     return SSL_CTX_set_min_proto_version(ssl, lowest) == 1 &&
         SSL_CTX_set_max_proto_version(ssl, highest) == 1 &&
         SSL_CTX_set_ciphersuites(ssl, suites_1_3) == 1 &&
-        SSL_CTX_set_cipher_list(ssl, suites_1_2) == 1 &&
-        SSL_CTX_set1_groups_list(ssl, groups) == 1 &&
+        SSL_CTX_set_cipher_list(ssl, suites_1_2) == 1 && set_groups(ssl) &&
         SSL_CTX_set_session_id_context(ssl, application, sizeof application) == 1;
 }
 
