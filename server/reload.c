@@ -7,16 +7,13 @@
 
 /* Each appends one sentence without its full stop, or nothing if this node has no such file; false: the operator
  * has to act. One that fails does not keep the others from their work. */
-static bool (*const steps[])(struct server *server, struct buffer *said) = {
-    tls_ports_reload,
-    audit_reload,
-    secret_reload,
-};
+typedef bool reload_step(struct server *server, struct buffer *said);
 
-bool server_reload(struct server *server, struct buffer *said)
+/* `steps` ends with NULL. */
+static bool run_steps(struct server *server, reload_step *const *steps, struct buffer *said)
 {
     bool good = true;
-    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+    for (size_t i = 0; steps[i] != NULL; i++) {
         struct buffer sentence = {0};
         bool done = steps[i](server, &sentence);
         if (sentence.size > 0) {
@@ -33,4 +30,18 @@ bool server_reload(struct server *server, struct buffer *said)
     server->counters.reloads++;
     server->counters.reloads_failed += !good;
     return good;
+}
+
+bool server_reload(struct server *server, struct buffer *said)
+{
+    static reload_step *const steps[] = {tls_ports_reload, audit_reload, secret_reload, NULL};
+    return run_steps(server, steps, said);
+}
+
+void server_reload_changed(struct server *server)
+{
+    static reload_step *const steps[] = {tls_ports_reload, NULL};
+    struct buffer said = {0};
+    if (tls_ports_need_reload(server)) (void)run_steps(server, steps, &said); /* it logs */
+    buffer_deinit(&said);
 }

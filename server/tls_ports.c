@@ -7,6 +7,7 @@
 
 #include "base/cpus.h"
 #include "base/logger.h"
+#include "base/units.h"
 #include "server/address.h"
 #include "server/http/http.h"
 #include "server/observe/diagnosis.h"
@@ -94,6 +95,47 @@ uint32_t tls_ports_visitors(const struct server_config *config, uint64_t descrip
     return most < VISITORS_LEAST ? VISITORS_LEAST : (uint32_t)most;
 }
 
+/* Polls, because inotify misses a swapped link further up the path, and changes on network file systems. It has a
+ * thread because stat() may wait for the disk. */
+static void watch_files(void *ctx)
+{
+    struct server *server = ctx;
+    struct server_tls *tls = server->tls;
+    uint64_t before = 0;
+    for (bool goes_on = true; goes_on;) {
+        uint64_t stamp = server_tls_stamp(&server->config);
+        tls->settled_stamp = stamp == before ? stamp : 0;
+        before = stamp;
+        thread_lock(&tls->watcher);
+        goes_on = thread_rest(&tls->watcher, SECOND);
+        thread_unlock(&tls->watcher);
+    }
+}
+
+static enum err start_watcher(struct server *server)
+{
+    struct server_tls *tls = server->tls;
+    char detail[SERVER_TLS_DETAIL_MAX];
+    /* files that only root could see have not changed by going out of sight */
+    if (server->config.user != NULL && !server_tls_load(server, tls->rules, false, detail))
+        tls->loaded_stamp = server_tls_stamp(&server->config);
+    return thread_start(&tls->watcher,
+        (struct thread_config){.name = "tls-files", .run = watch_files, .ctx = server});
+}
+
+bool tls_ports_need_reload(struct server *server)
+{
+    struct server_tls *tls = server->tls;
+    char detail[SERVER_TLS_DETAIL_MAX];
+    uint64_t stamp = tls != NULL ? tls->settled_stamp : 0;
+    if (stamp == 0) return false;
+    if (stamp != tls->loaded_stamp) return true;
+    /* the same files may load later: a certificate becomes valid, or a read error passes */
+    if (tls->retry_ns == 0 || server->now_ns < tls->retry_ns) return false;
+    tls->retry_ns = server->now_ns + SERVER_TLS_RETRY_S * SECOND;
+    return server_tls_load(server, tls->rules, false, detail);
+}
+
 int tls_ports_listen(struct server *server)
 {
     static const char http_refusal[] = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n"
@@ -132,6 +174,7 @@ int tls_ports_listen(struct server *server)
     };
     tls_ports_tick(server);
     enum err err = gate_open(&config, tls->context, &tls->gate);
+    if (err == OK) err = start_watcher(server);
     return err == OK ? 0 : SERVER_FAIL(EXIT_FAILED, "TLS cannot be served: %s", err_text(err));
 }
 
@@ -155,10 +198,9 @@ static unsigned untimely_parts(const struct server *server, char detail[SERVER_T
 
 void tls_ports_tick(struct server *server)
 {
-    static const char *const warnings[] = {
-        [TLS_CHAIN] = "the certificate must be renewed; then run duramen config reload",
-        [TLS_CAS] = "a CA certificate must be renewed or removed; then run duramen config reload",
-        [TLS_CRLS] = "a revocation list must be renewed; then run duramen config reload"};
+    static const char *const warnings[] = {[TLS_CHAIN] = "the certificate must be renewed",
+        [TLS_CAS] = "a CA certificate must be renewed or removed",
+        [TLS_CRLS] = "a revocation list must be renewed"};
     struct server_tls *tls = server->tls;
     if (tls == NULL) return;
     char detail[SERVER_TLS_DETAIL_MAX];
@@ -168,10 +210,8 @@ void tls_ports_tick(struct server *server)
     if (untimely != 0) {
         tls->warned_ns = server->now_ns;
         log_error((untimely & 1u << TLS_CHAIN) != 0
-                ? "clients refuse this node's certificate; replace it, then run duramen config "
-                  "reload"
-                : "clients' certificates may be refused; update tls-ca, then run duramen config "
-                  "reload",
+                ? "clients refuse this node's certificate; replace it"
+                : "clients' certificates may be refused; update tls-ca",
             "why=\"%s\"", detail);
         return;
     }
@@ -219,6 +259,7 @@ void tls_ports_close(struct server *server)
 {
     if (server->tls == NULL) return;
     tls_ports_stop(server);
+    thread_stop(&server->tls->watcher);
     tls_context_close(server->tls->context);
     free(server->tls);
     server->tls = NULL;

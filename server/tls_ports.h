@@ -15,6 +15,9 @@ int tls_ports_listen(struct server *server);
 void tls_ports_poll(struct server *server);
 /* Call periodically: warns of a certificate that expires soon. */
 void tls_ports_tick(struct server *server);
+/* Returns whether the files have changed and then stayed the same for a second, or whether files that were refused
+ * can be loaded now. Cheap enough for every tick. */
+bool tls_ports_need_reload(struct server *server);
 /* A step of server_reload(). */
 bool tls_ports_reload(struct server *server, struct buffer *said);
 /* Stops accepting connections. */

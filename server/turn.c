@@ -15,6 +15,7 @@
 #include "server/redis/batch.h"
 #include "server/redis/sentinel.h"
 #include "server/rejoin.h"
+#include "server/reload.h"
 #include "server/security/audit.h"
 #include "server/security/login.h"
 #include "server/security/secret.h"
@@ -209,6 +210,7 @@ static void on_tick(void *ctx)
         errands_collect_others(&server->op);
         for (uint32_t ms = 0; ms < server->tick_ms; ms += ROUND_MS)
             sessions_tick(server);
+        server_reload_changed(server);
         tls_ports_tick(server);
         huge_heap_grow(&server->heap);
     }

@@ -1,6 +1,11 @@
+#define _GNU_SOURCE
 #include "server/core/tls.h"
 
 #include <stdio.h>
+#include <sys/stat.h>
+
+#include "base/hash.h"
+#include "base/units.h"
 
 _Static_assert((int)TLS_PARTS == NODE_TLS_PARTS, "a member tells the date of each part");
 
@@ -43,6 +48,20 @@ const char *server_tls_label(enum tls_part part)
     return labels[part];
 }
 
+uint64_t server_tls_stamp(const struct server_config *config)
+{
+    const char *paths[] = {config->tls_cert, config->tls_key, config->tls_ca};
+    uint64_t stamp = 0;
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+        struct stat file;
+        if (paths[i] == NULL || stat(paths[i], &file) != 0) file = (struct stat){0};
+        uint64_t facts[] = {file.st_dev, file.st_ino, (uint64_t)file.st_size,
+            (uint64_t)file.st_ctim.tv_sec, (uint64_t)file.st_ctim.tv_nsec};
+        stamp = hash64(stamp, bytes_of(facts, sizeof facts));
+    }
+    return stamp;
+}
+
 bool server_tls_load(
     struct server *server, struct tls_rules rules, bool use, char detail[SERVER_TLS_DETAIL_MAX])
 {
@@ -50,6 +69,12 @@ bool server_tls_load(
     struct server_tls *tls = server->tls;
     struct tls_config files = {config->tls_cert, config->tls_key, config->tls_ca, rules};
     struct tls_context *context;
+    if (use) {
+        /* before the files are read, so that no change is missed */
+        tls->loaded_stamp = server_tls_stamp(config);
+        tls->settled_stamp = 0;
+        tls->retry_ns = server->now_ns + SERVER_TLS_RETRY_S * SECOND;
+    }
     if (tls_context_open(&files, &context, detail, SERVER_TLS_DETAIL_MAX) != OK) return false;
     const struct clock *clock = &server->io.clock;
     unsigned valid = tls->context == NULL
@@ -63,7 +88,7 @@ bool server_tls_load(
     tls_context_close(tls->context);
     tls->context = context;
     tls->rules = rules;
-    tls->warned_ns = 0;
+    tls->warned_ns = tls->retry_ns = 0;
     if (tls->gate != NULL) gate_use(tls->gate, context);
     return true;
 }

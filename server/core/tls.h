@@ -1,6 +1,7 @@
 #ifndef SERVER_CORE_TLS_H
 #define SERVER_CORE_TLS_H
 
+#include "base/thread.h"
 #include "cluster/node/membership.h"
 #include "server/core/server.h"
 #include "server/loop/gate.h"
@@ -22,6 +23,12 @@ struct server_tls {
     int sentinel_fd; /* the Sentinel port, if RESP has TLS; else -1 */
     bool sentinel_takes_plain;
     uint64_t warned_ns; /* time of the last warning that the certificate expires */
+    /* The values of server_tls_stamp() at the last load, even a failed one, and at the watcher's last two looks. The
+     * latter is 0 if those differ: somebody is still writing the files. */
+    uint64_t loaded_stamp;
+    _Atomic uint64_t settled_stamp;
+    uint64_t retry_ns; /* when files that were refused are tried again; 0: they are in use */
+    struct thread watcher;
 };
 
 static inline bool tls_port_takes_plain(const struct server *server, const struct tls_port *port)
@@ -29,7 +36,11 @@ static inline bool tls_port_takes_plain(const struct server *server, const struc
     return port->shared && !server->config.require_tls;
 }
 
-enum { SERVER_TLS_DETAIL_MAX = 768 };
+enum { SERVER_TLS_DETAIL_MAX = 768, SERVER_TLS_RETRY_S = 60 };
+
+/* Returns a number that changes when a TLS file is written, replaced, removed or gets other permissions. It follows
+ * symbolic links, and may wait for the disk. Any thread may call it. */
+uint64_t server_tls_stamp(const struct server_config *config);
 
 /* Reads the node's TLS files. With `use`, they and the rules apply to all later handshakes. False: nothing has changed,
  * and `detail` says why. A certificate, CA or revocation list outside its validity period is refused only if the one in
