@@ -15,7 +15,8 @@ enum { EXIT_CANNOT_RUN = 127, OWN_ARGUMENTS = 7 };
 static void find_certificates(void)
 {
     static const char *const bundles[] = {"/etc/ssl/certs/ca-certificates.crt",
-        "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"};
+        "/etc/pki/tls/certs/ca-bundle.crt", "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+        "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"};
     if (access("/usr/lib/ssl/certs", F_OK) == 0) return;
     for (size_t i = 0; i < sizeof bundles / sizeof *bundles; i++) {
         /* NOLINTNEXTLINE(concurrency-mt-unsafe): there is one thread */

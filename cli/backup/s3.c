@@ -21,8 +21,14 @@
 enum {
     ATTEMPTS = 8,
     BACKOFF_FIRST_MS = 100, /* doubles */
+    HASTY_ATTEMPTS = 4, /* for credentials, if nothing depends on their arrival */
     CONNECT_S = 10,
-    STALL_S = 15, /* without a byte; grows with each attempt */
+    AGENT_S = 5, /* for a whole request to a container's agent */
+    STALL_S = 15, /* at less than a byte a second; grows with each attempt */
+    /* S3 may assemble the parts of an upload for minutes, and sends a blank now and then. Other services send nothing
+     * meanwhile, so each attempt allows this much more silence. */
+    ASSEMBLY_SILENCE_S = 60,
+    ASSEMBLY_S = 3600,
     FIRST_READ = 256 << 10, /* has the head of a backup, and most pieces whole */
     ANSWER_MAX = 64 << 20,
     URL_MAX = 1000,
@@ -31,14 +37,22 @@ enum {
 
 #define SCHEDULED_FIELD "x-amz-meta-scheduled:"
 
+enum peer { PEER_S3, PEER_STS, PEER_AGENT };
+static const struct {
+    const char *name, *settings;
+} peers[] = {{"S3", "AWS_ENDPOINT_URL, AWS_CA_BUNDLE"}, {"STS", "AWS_ENDPOINT_URL, AWS_CA_BUNDLE"},
+    {"the container's agent", "AWS_CONTAINER_CREDENTIALS_FULL_URI or _RELATIVE_URI,"}};
+
 struct s3_request {
-    const char *method, *url, *query; /* a request to STS has no URL */
+    enum peer peer;
+    const char *method, *url, *query; /* only a request to S3 has a URL */
     /* "name:value"; the name is in lower case, and sorts between host and x-amz- */
     const char *field;
     bool of_bucket; /* the key of `url` is left out */
     const char *tag; /* of XML, which a good answer has; may be NULL */
     bool creates; /* an object, which gets the configured encryption and storage class */
     bool is_scheduled; /* the object is to get SCHEDULED_FIELD, or the answer has it */
+    bool assembles; /* it completes a multipart upload */
     struct bytes body;
     char hash[S3_HASH_SIZE], md5[S3_MD5_SIZE]; /* of the body */
     /* The result: */
@@ -65,11 +79,6 @@ void s3_disconnect(void)
 {
     curl_easy_cleanup(curl);
     curl = NULL;
-}
-
-static const char *aws_domain(const struct s3_account *account)
-{
-    return strncmp(account->region, "cn-", 3) == 0 ? "amazonaws.com.cn" : "amazonaws.com";
 }
 
 static const char *key_of(const char *url)
@@ -132,32 +141,16 @@ static size_t on_field(char *at, size_t one, size_t size, void *ctx)
     return size;
 }
 
-/* AWS wants the bucket in the host's name, unless its dots would not match the certificate. Most others want it in the
- * path. */
-static void put_address(
+static enum err put_address(
     struct buffer *out, const struct s3_request *request, const struct s3_account *account)
 {
-    char aws[128];
     const char *bucket = request->url + strlen("s3://");
-    int size = (int)strcspn(bucket, "/");
-    snprintf(aws, sizeof aws, "s3.%s.%s", account->region, aws_domain(account));
-    const char *endpoint =
-        s3_setting("AWS_ENDPOINT_URL_S3", account->endpoint[0] != '\0' ? account->endpoint : aws);
-    const char *usual =
-        endpoint == aws && memchr(bucket, '.', (size_t)size) == NULL ? "virtual" : "path";
-    bool in_host = strcmp(s3_setting("DURAMEN_S3_ADDRESSING", usual), "virtual") == 0;
-    struct bytes host = bytes_of_text(endpoint);
-    buffer_puts(out, text_take_prefix(&host, "http://") ? "http://" : "https://");
-    (void)text_take_prefix(&host, "https://");
-    host.size -= host.size > 0 && host.at[host.size - 1] == '/';
-    if (in_host) buffer_printf(out, "%.*s.%.*s/", size, bucket, (int)host.size, host.at);
-    if (!in_host) {
-        buffer_printf(out, "%.*s/%.*s%s", (int)host.size, host.at, size, bucket,
-            request->of_bucket ? "" : "/");
-    }
-    if (!request->of_bucket) buffer_puts(out, key_of(request->url));
+    TRY(s3_endpoint_put_bucket(&account->s3, bytes_of(bucket, strcspn(bucket, "/")), out));
+    if (!request->of_bucket && !out->failed)
+        buffer_printf(out, "%s%s", out->at[out->size - 1] != '/' ? "/" : "", key_of(request->url));
     if (request->query != NULL) buffer_printf(out, "?%s", request->query);
     codec_put_u8(out, 0);
+    return out->failed ? s3_fail(ERR_NOMEM, "out of memory") : OK;
 }
 
 /* False: no memory. */
@@ -176,7 +169,7 @@ static bool add_field(struct curl_slist **fields, const char *name, const char *
 static struct bytes host_of(const char *address)
 {
     const char *host = strstr(address, "//") + 2;
-    const char *port = strncmp(address, "https", 5) == 0 ? ":443/" : ":80/";
+    const char *port = strncasecmp(address, "https", 5) == 0 ? ":443/" : ":80/";
     const char *end = strchr(host, '/'), *found = strstr(host, port);
     return bytes_of(host, (size_t)((found != NULL && found < end ? found : end) - host));
 }
@@ -194,6 +187,7 @@ static bool add_object_fields(struct curl_slist **fields)
 static bool add_signed_fields(struct curl_slist **fields, const struct s3_request *request,
     const char *address, const struct s3_account *account)
 {
+    const struct s3_keys *keys = &account->keys;
     char date[32], host[URL_MAX];
     time_t now = cli_wall_ms() / 1000;
     struct buffer headers = {0}, authorization = {0};
@@ -207,14 +201,13 @@ static bool add_signed_fields(struct curl_slist **fields, const struct s3_reques
         add_field(fields, "x-amz-date:", date) &&
         add_field(
             fields, SCHEDULED_FIELD, request->creates && request->is_scheduled ? "yes" : NULL) &&
-        add_field(
-            fields, "x-amz-security-token:", account->token[0] != '\0' ? account->token : NULL) &&
+        add_field(fields, "x-amz-security-token:", keys->token[0] != '\0' ? keys->token : NULL) &&
         (!request->creates || add_object_fields(fields));
     for (const struct curl_slist *field = *fields; field != NULL; field = field->next)
         buffer_printf(&headers, "%s\n", field->data);
-    struct s3_signing signing = {.key_id = account->key_id,
-        .secret = account->secret,
-        .region = account->region,
+    struct s3_signing signing = {.key_id = keys->key_id,
+        .secret = keys->secret,
+        .region = account->s3.region,
         .time = date,
         .method = request->method,
         .target = strchr(strstr(address, "//") + 2, '/'),
@@ -227,17 +220,16 @@ static bool add_signed_fields(struct curl_slist **fields, const struct s3_reques
     return ok;
 }
 
-static void set_options(struct s3_request *request, const char *address, struct curl_slist *fields)
+static void set_options(struct s3_request *request, const struct s3_account *account,
+    const char *address, struct curl_slist *fields)
 {
     curl_easy_reset(curl);
     curl_easy_setopt(curl, CURLOPT_URL, address);
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method);
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, fields);
-    const char *bundle = s3_setting("AWS_CA_BUNDLE", s3_setting("SSL_CERT_FILE", NULL));
-    if (bundle != NULL) curl_easy_setopt(curl, CURLOPT_CAINFO, bundle);
+    if (account->ca_bundle[0] != '\0') curl_easy_setopt(curl, CURLOPT_CAINFO, account->ca_bundle);
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_S);
-    curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
     curl_easy_setopt(curl, CURLOPT_EXPECT_100_TIMEOUT_MS, 200L);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, &request->answer);
@@ -262,7 +254,9 @@ static const char *advice_for(const struct s3_request *request)
             "check the permissions of the credentials, and whether the bucket's policy demands "
             "DURAMEN_S3_SSE"},
         {"AuthorizationHeaderMalformed", "check AWS_REGION"}};
-    if (request->url == NULL) return "check the role, its trust policy and the web identity token";
+    if (request->peer == PEER_STS)
+        return "check the role, its trust policy and the web identity token";
+    if (request->peer == PEER_AGENT) return "check the container's role and its token";
     for (size_t i = 0; i < sizeof by_code / sizeof *by_code; i++) {
         if (strstr(request->code, by_code[i][0]) != NULL) return by_code[i][1];
     }
@@ -272,20 +266,28 @@ static const char *advice_for(const struct s3_request *request)
     return request->status == 404 ? "check the name" : "check the settings of the bucket";
 }
 
+static bool has_word(const char *text, const char *const *words)
+{
+    while (*words != NULL && strcasestr(text, *words) == NULL)
+        words++;
+    return *words != NULL;
+}
+
 /* The services have no common code for this. */
 static bool is_locked(const struct s3_request *request, const char *message)
 {
-    static const char *const words[] = {"object lock", "ObjectLock", "WORM", "retention"};
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
-        if (strcasestr(message, words[i]) != NULL || strcasestr(request->code, words[i]) != NULL)
-            return strcmp(request->method, "DELETE") == 0;
-    }
-    return false;
+    static const char *const words[] = {"object lock", "ObjectLock", "WORM", "retention", NULL};
+    return strcmp(request->method, "DELETE") == 0 &&
+        (has_word(message, words) || has_word(request->code, words));
 }
 
-static const char *service_of(const struct s3_request *request)
+/* These faults pass, although their status may be 400 or 403. */
+static bool is_passing(const char *code)
 {
-    return request->url != NULL ? "S3" : "STS";
+    static const char *const words[] = {"RequestTimeout", "XAmzContentSHA256Mismatch", "Throttl",
+        "SlowDown", "TooManyRequests", "RequestLimitExceeded", "BandwidthLimitExceeded",
+        "PriorRequestNotComplete", "IDPCommunicationError", NULL};
+    return has_word(code, words);
 }
 
 /* ERR_AGAIN: another attempt may succeed. An error may be in the body of a 200. */
@@ -304,18 +306,32 @@ static enum err judge(struct s3_request *request)
     bool passes = (succeeded && !is_batch) || (request->status >= 500 && request->status != 501) ||
         request->status == 408 ||
         (request->status == 409 && strcmp(request->method, "POST") != 0) ||
-        request->status == 429 || strcmp(code, "RequestTimeout") == 0 ||
-        strcmp(code, "XAmzContentSHA256Mismatch") == 0;
+        request->status == 429 || is_passing(code);
     bool is_absent = request->status == 404 && !request->of_bucket &&
         (code[0] == '\0' || strcmp(code, "NoSuchKey") == 0);
     bool locked = is_locked(request, xml_text(xml, "Message", text, sizeof text));
     enum err err = passes ? ERR_AGAIN : is_absent ? ERR_NOT_FOUND : ERR_IO;
     if (locked || strcmp(code, "InvalidObjectState") == 0) err = ERR_UNSUPPORTED;
-    return s3_fail(err, "%s answered %ld %s \"%s\"; %s", service_of(request), request->status, code,
-        text,
+    return s3_fail(err, "%s answered %ld %s \"%s\"; %s", peers[request->peer].name, request->status,
+        code, text,
         locked       ? "it can be removed when its lock has ended"
             : passes ? "check the service"
                      : advice_for(request));
+}
+
+struct silence {
+    double limit_s, since_s;
+    curl_off_t bytes;
+};
+
+static int on_progress(
+    void *ctx, curl_off_t to_receive, curl_off_t received, curl_off_t to_send, curl_off_t sent)
+{
+    struct silence *silence = ctx;
+    (void)to_receive, (void)to_send;
+    if (received + sent != silence->bytes) silence->since_s = cli_now_s();
+    silence->bytes = received + sent;
+    return cli_now_s() - silence->since_s > silence->limit_s;
 }
 
 static enum err attempt(struct s3_request *request, int tried)
@@ -323,15 +339,25 @@ static enum err attempt(struct s3_request *request, int tried)
     if (tried > 0) usleep(BACKOFF_FIRST_MS * 1000u << (tried - 1));
     request->answer.size = 0;
     request->code[0] = request->etag[0] = request->range[0] = '\0';
-    curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)STALL_S + tried);
+    struct silence silence = {ASSEMBLY_SILENCE_S * (tried + 1), cli_now_s(), 0};
+    if (request->assembles) {
+        curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
+        curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, on_progress);
+        curl_easy_setopt(curl, CURLOPT_XFERINFODATA, &silence);
+        curl_easy_setopt(curl, CURLOPT_TIMEOUT, (long)ASSEMBLY_S);
+    } else {
+        curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
+        curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)STALL_S + tried);
+    }
     CURLcode code = curl_easy_perform(curl);
+    curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 1L);
     curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &request->status);
     if (code == CURLE_OK) return judge(request);
+    if (code == CURLE_ABORTED_BY_CALLBACK) code = CURLE_OPERATION_TIMEDOUT;
     bool lasts = code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CACERT_BADFILE ||
         code == CURLE_URL_MALFORMAT || code == CURLE_WRITE_ERROR;
-    return s3_fail(lasts ? ERR_IO : ERR_AGAIN,
-        "%s cannot be reached: %s; check AWS_ENDPOINT_URL, AWS_CA_BUNDLE and the network",
-        service_of(request), curl_easy_strerror(code));
+    return s3_fail(lasts ? ERR_IO : ERR_AGAIN, "%s cannot be reached: %s; check %s and the network",
+        peers[request->peer].name, curl_easy_strerror(code), peers[request->peer].settings);
 }
 
 static enum err prepare(const char *url)
@@ -349,11 +375,11 @@ static enum err sign_and_attempt(
 {
     struct buffer address = {0};
     struct curl_slist *fields = NULL;
-    put_address(&address, request, account);
-    bool ok =
-        !address.failed && add_signed_fields(&fields, request, (const char *)address.at, account);
-    if (ok) set_options(request, (const char *)address.at, fields);
-    enum err err = ok ? attempt(request, tried) : s3_fail(ERR_NOMEM, "out of memory");
+    enum err err = put_address(&address, request, account);
+    if (err == OK && !add_signed_fields(&fields, request, (const char *)address.at, account))
+        err = s3_fail(ERR_NOMEM, "out of memory");
+    if (err == OK) set_options(request, account, (const char *)address.at, fields);
+    if (err == OK) err = attempt(request, tried);
     curl_slist_free_all(fields);
     buffer_deinit(&address);
     return err;
@@ -372,9 +398,9 @@ static enum err send_request(struct s3_request *request)
         err = sign_and_attempt(request, &account, tried);
         if (err != ERR_IO || request->status < 400 || request->status > 403 || renewed++ > 0)
             continue;
-        struct s3_account refused = account;
+        struct s3_keys refused = account.keys;
         TRY(s3_account_get(&account, true));
-        if (memcmp(&refused, &account, sizeof account) != 0) err = ERR_AGAIN;
+        if (memcmp(&refused, &account.keys, sizeof refused) != 0) err = ERR_AGAIN;
     }
     return err == ERR_AGAIN ? ERR_BUSY : err;
 }
@@ -388,34 +414,57 @@ static void put_form_field(struct buffer *form, const char *name, struct bytes v
     curl_free(escaped);
 }
 
-enum err s3_assume_role(
-    struct s3_account *account, const char *role, const char *session, struct bytes token)
+/* An agent refuses a container that it does not know yet, so its refusals are tried again for a few seconds. */
+static enum err ask_for_keys(struct s3_request *request, bool is_patient)
 {
-    enum { STS_ATTEMPTS = 4 }; /* the old credentials may still be good */
-    char aws[128];
+    enum { REFUSALS_MAX = 6 };
+    enum err err = ERR_AGAIN;
+    for (int tried = 0; tried < (is_patient ? ATTEMPTS : HASTY_ATTEMPTS); tried++) {
+        err = attempt(request, tried);
+        bool is_refused = request->peer == PEER_AGENT && request->status / 100 == 4;
+        if (err != ERR_AGAIN && (!is_refused || tried + 1 >= REFUSALS_MAX)) break;
+    }
+    return err == OK ? OK : err == ERR_AGAIN ? ERR_BUSY : ERR_IO;
+}
+
+enum err s3_ask_agent(const struct s3_account *account, const char *url, const char *token,
+    bool is_patient, struct buffer *answer_out)
+{
+    struct curl_slist *fields = NULL;
+    struct s3_request request = {.peer = PEER_AGENT, .method = "GET", .tag = "}"};
+    if (!add_field(&fields, "Authorization: ", token[0] != '\0' ? token : NULL))
+        return s3_fail(ERR_NOMEM, "out of memory");
+    set_options(&request, account, url, fields);
+    curl_easy_setopt(curl, CURLOPT_PROXY, ""); /* a proxy must not see the token or the keys */
+    curl_easy_setopt(curl, CURLOPT_TIMEOUT, (long)AGENT_S);
+    enum err err = ask_for_keys(&request, is_patient);
+    curl_slist_free_all(fields);
+    *answer_out = request.answer;
+    return err;
+}
+
+enum err s3_assume_role(struct s3_account *account, const char *role, const char *session,
+    struct bytes token, bool is_patient)
+{
+    struct s3_keys *keys = &account->keys;
     struct buffer form = {0};
-    snprintf(aws, sizeof aws, "https://sts.%s.%s/", account->region, aws_domain(account));
     buffer_puts(&form, "Action=AssumeRoleWithWebIdentity&Version=2011-06-15");
     put_form_field(&form, "RoleArn", bytes_of_text(role));
     put_form_field(&form, "RoleSessionName", bytes_of_text(session));
     put_form_field(&form, "WebIdentityToken", token);
     struct s3_request request = {
-        .method = "POST", .tag = "</Credentials>", .body = buffer_view(&form)};
-    set_options(&request,
-        s3_setting("AWS_ENDPOINT_URL_STS", account->endpoint[0] != '\0' ? account->endpoint : aws),
-        NULL);
-    curl_easy_setopt(curl, CURLOPT_DEFAULT_PROTOCOL, "https");
-    enum err err = form.failed ? s3_fail(ERR_NOMEM, "out of memory") : ERR_AGAIN;
-    for (int tried = 0; tried < STS_ATTEMPTS && err == ERR_AGAIN; tried++)
-        err = attempt(&request, tried);
+        .peer = PEER_STS, .method = "POST", .tag = "</Credentials>", .body = buffer_view(&form)};
+    set_options(&request, account, account->sts.url, NULL);
+    enum err err =
+        form.failed ? s3_fail(ERR_NOMEM, "out of memory") : ask_for_keys(&request, is_patient);
     struct bytes xml = buffer_view(&request.answer);
-    (void)xml_text(xml, "AccessKeyId", account->key_id, sizeof account->key_id);
-    (void)xml_text(xml, "SecretAccessKey", account->secret, sizeof account->secret);
-    (void)xml_text(xml, "SessionToken", account->token, sizeof account->token);
-    (void)xml_text(xml, "Expiration", account->expiration, sizeof account->expiration);
+    (void)xml_text(xml, "AccessKeyId", keys->key_id, sizeof keys->key_id);
+    (void)xml_text(xml, "SecretAccessKey", keys->secret, sizeof keys->secret);
+    (void)xml_text(xml, "SessionToken", keys->token, sizeof keys->token);
+    (void)xml_text(xml, "Expiration", keys->expiration, sizeof keys->expiration);
     buffer_deinit(&request.answer);
     buffer_deinit(&form);
-    return err == OK ? OK : err == ERR_AGAIN ? ERR_BUSY : ERR_IO;
+    return err;
 }
 
 /* Appends NAME=VALUE. The query has room for two texts that are all escapes. */
@@ -680,6 +729,7 @@ enum err s3_finish(struct s3_upload *upload)
         .query = upload->id,
         .field = "if-none-match:*",
         .creates = upload->id == NULL,
+        .assembles = upload->id != NULL,
         .is_scheduled = upload->is_scheduled,
         .body = buffer_view(&upload->part)};
     if (upload->id != NULL) {

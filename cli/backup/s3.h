@@ -15,6 +15,8 @@ static inline bool s3_is_url(const char *path)
 }
 
 const char *s3_reason(void);
+/* Sets s3_reason(), and returns `err`. */
+enum err s3_fail(enum err err, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Closes this thread's connection, which a child process must not share. */
 void s3_disconnect(void);
 

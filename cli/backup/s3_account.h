@@ -1,29 +1,39 @@
 #ifndef CLI_BACKUP_S3_ACCOUNT_H
 #define CLI_BACKUP_S3_ACCOUNT_H
 
-#include "base/buffer.h"
+#include <limits.h>
 
-/* Credentials, region and endpoint for S3, from the places where AWS's own tools look: the environment, the shared
- * files, credential_process and web identity. Instance metadata is never asked. */
+#include "cli/backup/s3_endpoint.h"
 
-struct s3_account {
+/* Credentials and endpoints for S3, from the places where AWS's own tools look: the environment, the shared files,
+ * credential_process, web identity and the container's agent. Instance metadata is never asked. */
+
+struct s3_keys {
     char key_id[256], secret[256], token[8192];
     char expiration[64]; /* in RFC 3339; empty: none is known */
-    char region[64], endpoint[512]; /* the endpoint is empty for AWS */
 };
 
-/* Returns a variable of the environment, or `fallback` if it is unset or empty. */
-const char *s3_setting(const char *name, const char *fallback);
-/* Copies the account, which is renewed before it expires, and at once if S3 `has_refused` it. Any thread may call this.
- * After an error s3_reason() has the message. */
+struct s3_account {
+    struct s3_keys keys;
+    /* These stay for the life of the process, so an edit of the shared files cannot redirect a running backup. */
+    struct s3_endpoint s3, sts; /* `sts` is set when it is first needed */
+    char ca_bundle[PATH_MAX]; /* empty: the system's CAs */
+};
+
+/* Copies the account, whose keys are renewed before they expire, and at once if S3 `has_refused` them. Any thread may
+ * call this. After an error s3_reason() has the message. */
 enum err s3_account_get(struct s3_account *account_out, bool has_refused) MUST_CHECK;
 
 /* ---- s3.c, for s3_account.c ---- */
 
-/* Sets s3_reason(), and returns `err`. */
-enum err s3_fail(enum err err, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Sets the account's credentials to those that STS gives for a web identity token. */
+/* Both try for about 13 s if `is_patient`, and else for about 1 s. */
+
+/* Sets the account's keys to those that STS gives for a web identity token. */
 enum err s3_assume_role(struct s3_account *account, const char *role, const char *session,
-    struct bytes token) MUST_CHECK;
+    struct bytes token, bool is_patient) MUST_CHECK;
+/* Fetches the JSON with a container's credentials. `token` may be empty. The caller frees *answer_out, also after an
+ * error. */
+enum err s3_ask_agent(const struct s3_account *account, const char *url, const char *token,
+    bool is_patient, struct buffer *answer_out) MUST_CHECK;
 
 #endif
