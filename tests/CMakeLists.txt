@@ -119,6 +119,6 @@ function(fuzz_target name)
   endif()
 endfunction()
 
-foreach(folder next base wal storage cluster types resp exec modules server contract stress fuzz sim lib bench tidy blackbox nemesis)
+foreach(folder next base wal storage cluster types resp exec modules server cli contract stress fuzz sim lib bench tidy blackbox nemesis)
   add_subdirectory(${folder})
 endforeach()

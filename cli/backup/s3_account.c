@@ -99,9 +99,10 @@ static enum err use_container(struct s3_account *account, const char *url, bool 
             : bytes_of_text(s3_setting("AWS_CONTAINER_AUTHORIZATION_TOKEN", "")));
     text_copy(token, sizeof token, given);
     input_deinit(&file);
-    if (err != OK)
+    if (err != OK) {
         return s3_fail(
             ERR_INVALID, "the container's token %s %s", input_secret_path(path), file.why);
+    }
     if (strcspn(token, "\r\n") != given.size) {
         return s3_fail(ERR_INVALID,
             "the container's token must be one line of less than 8 KiB; check "

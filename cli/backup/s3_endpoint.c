@@ -7,8 +7,8 @@
 #include "base/text.h"
 #include "cli/backup/s3.h"
 
-/* tests/cli/s3_settings.py compares these choices with botocore's. Where botocore and version 2 of the AWS CLI differ,
- * the CLI is followed: AWS_REGION counts, and us-east-1 has regional endpoints. */
+/* tests/blackbox/backups/s3_settings.py compares these choices with botocore's. Where botocore and version 2 of the AWS
+ * CLI differ, this file follows the CLI: AWS_REGION counts, and us-east-1 has regional endpoints. */
 
 #define LABEL "abcdefghijklmnopqrstuvwxyz0123456789-"
 
@@ -40,19 +40,20 @@ static bool is_true(const char *variable, const json_t *section, const char *nam
 static bool take_fips(char *region)
 {
     char *mark = begins(region, "fips-") ? region : strstr(region, "-fips");
-    if (mark != NULL) memmove(mark, mark + strlen("fips-"), strlen(mark) - strlen("fips"));
-    return mark != NULL;
+    if (mark == NULL) return false;
+    const char *rest = mark + strlen("fips-");
+    memmove(mark, rest, strlen(rest) + 1);
+    return true;
 }
 
 static enum err name_aws_endpoint(
-    const json_t *settings, enum s3_service service, struct s3_endpoint *endpoint)
+    const json_t *settings, enum s3_service service, bool fips, struct s3_endpoint *endpoint)
 {
     const json_t *s3 = service == S3_SERVICE_S3 ? json_object_get(settings, "s3") : NULL;
     char *region = endpoint->region, *url = endpoint->url;
     if (region[strspn(region, LABEL)] != '\0')
         return s3_fail(ERR_INVALID, "'%s' is not the name of a region; check AWS_REGION", region);
-    bool fips =
-        take_fips(region) || is_true("AWS_USE_FIPS_ENDPOINT", settings, "use_fips_endpoint");
+    fips = fips || is_true("AWS_USE_FIPS_ENDPOINT", settings, "use_fips_endpoint");
     bool dual = is_true(NULL, s3, "use_dualstack_endpoint") ||
         is_true("AWS_USE_DUALSTACK_ENDPOINT", settings, "use_dualstack_endpoint");
     const struct partition *partition = partitions;
@@ -120,7 +121,8 @@ enum err s3_endpoint_resolve(
         snprintf(endpoint.region, sizeof endpoint.region, "%s", region) >=
             (int)sizeof endpoint.region)
         return s3_fail(ERR_INVALID, "the endpoint or the region of S3 is too long; check them");
-    if (endpoint.is_aws) TRY(name_aws_endpoint(profile->settings, service, &endpoint));
+    bool fips = take_fips(endpoint.region);
+    if (endpoint.is_aws) TRY(name_aws_endpoint(profile->settings, service, fips, &endpoint));
     const char *style =
         s3_profile_get(json_object_get(profile->settings, "s3"), "addressing_style");
     endpoint.prefers_host = endpoint.is_accelerated ||

@@ -78,7 +78,8 @@ static enum err parse(struct s3_profile *profile, const char *path, struct bytes
             name_section(value, name);
             if ((section = open_object(file, name)) == NULL) return ERR_NOMEM;
         } else if (section == NULL || !cut_setting(line, name, &value)) {
-            if (section != NULL && group == NULL && indent > 0) continue; /* a value of several lines */
+            if (section != NULL && group == NULL && indent > 0)
+                continue; /* a value of several lines */
             snprintf(profile->flaw, sizeof profile->flaw,
                 "line %zu of %.300s is not a [section] or a setting in one", number, path);
         } else if (value.size == 0 && group == NULL) {

@@ -30,6 +30,8 @@ def error(status: int, code: str) -> Answer:
 def settings(port: int, token: str = "") -> Iterator[None]:
     """Sets the variables for all commands that are started meanwhile."""
     before = dict(os.environ)
+    for name in [name for name in before if name.startswith("AWS_")]:
+        del os.environ[name]
     os.environ.update(AWS_ENDPOINT_URL=f"http://127.0.0.1:{port}", AWS_ENDPOINT_URL_S3="", AWS_PROFILE="",
                       AWS_ENDPOINT_URL_STS=f"http://127.0.0.1:{port}/sts", AWS_WEB_IDENTITY_TOKEN_FILE="",
                       AWS_CONFIG_FILE="/dev/null", AWS_SHARED_CREDENTIALS_FILE="/dev/null", AWS_ACCESS_KEY_ID="key",
@@ -52,17 +54,49 @@ class Mock(http.server.ThreadingHTTPServer):
         self.metadata: dict[str, dict[str, str]] = {}
         self.uploads: dict[str, tuple[str, dict[int, bytes]]] = {}
         self.fault: Callable[[str, str], Any] = lambda method, target: None
-        self.is_locked: Callable[[str], bool] = lambda key: False  # Object Lock
+        self.is_locked: Callable[[str], bool] = lambda key: False  # some services refuse a DELETE under Object Lock
+        self.is_versioned = False  # S3 does not, but adds a delete marker
+        self.history: dict[str, list[bytes | None]] = {}  # versions other than `objects`, oldest first; None is a delete marker
         self.lock = threading.Lock()
         self.before: Callable[[str, str, Any], Any] = lambda method, target, fields: None  # may block this one request
         self.tokens = {"token": float("inf")}  # session tokens, and when they expire
         self.sts: Callable[[dict[str, str]], Answer] = lambda form: error(403, "AccessDenied")
+        self.agent: Callable[[str | None], Answer] = lambda token: (404, b"", {})  # serves a container's credentials
         self.page = 3
+        self.blanks: list[float] = []  # the completion of an upload sends a blank after each of these pauses
 
     def handle_error(self, *_: Any) -> None:
         """A client that is killed breaks its connection."""
 
+    def delete(self, key: str) -> None:
+        content = self.objects.pop(key, None)
+        if self.is_versioned:
+            self.history.setdefault(key, []).extend([None] if content is None else [content, None])
+
+    def versions_of(self, key: str) -> dict[str, bytes | None]:
+        """By their ids, newest first."""
+        contents = self.history.get(key, []) + ([self.objects[key]] if key in self.objects else [])
+        return {f"v+/{number}" if self.is_versioned else "null": contents[number] for number in reversed(range(len(contents)))}
+
+    def version_listing(self, query: dict[str, str]) -> Answer:
+        rows = [(key, name, content, age == 0) for key in sorted({*self.objects, *self.history}) if key.startswith(query["prefix"])
+                for age, (name, content) in enumerate(self.versions_of(key).items())]
+        after, last = query.get("key-marker", ""), query.get("version-id-marker")
+        passed = [i for i, row in enumerate(rows) if row[0] < after or (row[0] == after and last in (None, row[1]))]
+        rows = rows[max(passed, default=-1) + 1:]
+        text = ""
+        for key, name, content, is_latest in rows[:self.page]:
+            fields = f"<Key>{key}</Key><VersionId>{name}</VersionId><IsLatest>{str(is_latest).lower()}</IsLatest>"
+            text += (f"<DeleteMarker>{fields}</DeleteMarker>" if content is None else
+                     f"<Version>{fields}<Size>{len(content)}</Size></Version>")
+        if len(rows) > self.page:
+            key, name, _, _ = rows[self.page - 1]
+            text += f"<IsTruncated>true</IsTruncated><NextKeyMarker>{key}</NextKeyMarker><NextVersionIdMarker>{name}</NextVersionIdMarker>"
+        return 200, f"<ListVersionsResult>{text}</ListVersionsResult>".encode(), {}
+
     def listing(self, query: dict[str, str]) -> Answer:
+        if "versions" in query:
+            return self.version_listing(query)
         if "uploads" in query:
             items = [f"<Upload><Key>{key}</Key><UploadId>{name}</UploadId></Upload>" for name, (key, _) in self.uploads.items()]
             return 200, "".join(items).encode(), {}
@@ -95,25 +129,26 @@ class Mock(http.server.ThreadingHTTPServer):
                 if self.is_locked(each):
                     refusals += f"<Error><Key>{each}</Key><Code>ObjectLocked</Code></Error>"
                 else:
-                    self.objects.pop(each, None)
+                    self.delete(each)
             return 200, f"<DeleteResult>{refusals}</DeleteResult>".encode(), {}
         if method == "DELETE" and self.is_locked(key):
             return error(403, "ObjectLocked")
         if key not in self.objects and method[0] == "P" and "uploadId" not in query:
             self.metadata[key] = {name: value for name, value in fields.items() if name.startswith("x-amz-meta-")}
-        if query:
+        if query and "versionId" not in query:
             return self.multipart(method, key, query, body) if key else self.listing(query)
         if method == "PUT" and key in self.objects and fields["If-None-Match"] == "*":
             return error(412, "PreconditionFailed")
         if method == "PUT":
             self.objects[key] = body
         if method == "DELETE":
-            self.objects.pop(key, None)
-        if method != "GET" or key not in self.objects:
+            self.delete(key)
+        content = self.versions_of(key).get(query["versionId"]) if query else self.objects.get(key)
+        if method != "GET" or content is None:
             return error(404, "NoSuchKey") if method == "GET" else (200, b"", {})
         first, last = map(int, re.findall(r"\d+", fields["Range"]))
-        part = self.objects[key][first:last + 1]
-        return 206, part, {"Content-Range": f"bytes {first}-{first + len(part) - 1}/{len(self.objects[key])}", **self.metadata.get(key, {})}
+        part = content[first:last + 1]
+        return 206, part, {"Content-Range": f"bytes {first}-{first + len(part) - 1}/{len(content)}", **self.metadata.get(key, {})}
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -141,7 +176,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.server.before(self.command, self.path, self.headers)
         with self.server.lock:
             answer = fault = self.server.fault(self.command, self.path)
-            if bucket == "sts":
+            if bucket == "agent":
+                answer = self.server.agent(self.headers["Authorization"])
+            elif bucket == "sts":
                 answer = self.server.sts(dict(urllib.parse.parse_qsl(body.decode())))
             elif self.server.tokens.get(self.headers["X-Amz-Security-Token"], 0) < time.time():
                 answer = error(400, "ExpiredToken")
@@ -154,9 +191,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.rfile.read(fault == "hang")
             return
         self.send_response(answer[0])
-        for name, value in {**answer[2], "Content-Length": len(answer[1])}.items():
+        pauses = self.server.blanks if self.command == "POST" and "uploadId" in query else []
+        for name, value in {**answer[2], "Content-Length": len(pauses) + len(answer[1])}.items():
             self.send_header(name, value)
         self.end_headers()
+        for pause in pauses:
+            time.sleep(pause)
+            self.wfile.write(b" ")
         self.wfile.write(answer[1])
 
     do_PUT = do_POST = do_DELETE = do_GET

@@ -67,6 +67,102 @@ def test_credentials_are_found_and_renewed() -> None:
         must("verify", PLACE, code=1, says="STS answered 403")
 
 
+def test_the_profile_names_the_endpoint_beside_keys_in_the_environment() -> None:
+    with Node(args=TINY) as node, s3_servers.mock() as other, s3_servers.mock() as s3:
+        text = (f"[default]\nregion = eu-test-1\nendpoint_url = http://127.0.0.1:{other.server_port}\nservices = own\n"
+                f"[services own]\ns3 =\n  endpoint_url = {os.environ['AWS_ENDPOINT_URL']}\n")
+        config = write(temp_folder() + "/config", text)
+        # a program that missed the file would ask the proxy, and not AWS
+        os.environ.update(AWS_CONFIG_FILE=config, AWS_ENDPOINT_URL="", AWS_REGION="", https_proxy=f"http://127.0.0.1:{other.server_port}")
+        duramen(node, "backup", "--dir", PLACE)
+        check(len(s3.objects) == 1 and not other.objects)
+
+        def edit_config(method: str, target: str) -> None:
+            """The refusal of the expired token makes the command read the files again."""
+            write(config, text.replace("services = own\n", keys + "token\n"))
+
+        keys = "aws_access_key_id = key\naws_secret_access_key = secret\naws_session_token = "
+        write(config, text.replace("services = own\n", f"services = own\n{keys}expired\n"))
+        os.environ["AWS_ACCESS_KEY_ID"], s3.fault = "", edit_config
+        duramen(node, "backup", "--dir", PLACE)
+        check(len(s3.objects) == 2 and not other.objects, "an edit has redirected the running backup")
+
+
+def test_a_container_gets_its_credentials_from_its_agent() -> None:
+    def agent(token: str | None) -> s3_servers.Answer:
+        if faults:
+            return faults.pop()
+        keys = {"AccessKeyId": "key", "SecretAccessKey": "secret", "Token": token, "Expiration": stamp(time.time() + 1)}
+        return 200, json.dumps(keys).encode(), {}
+
+    folder, used = temp_folder(), set()
+    faults: list[s3_servers.Answer] = [(500, b"", {}), (404, b"", {}), (200, b'{"Acc', {})]
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
+        s3.agent, s3.before = agent, lambda method, target, fields: used.add(fields["X-Amz-Security-Token"])
+        s3.tokens.update(first=float("inf"), second=float("inf"))
+        os.environ.update(AWS_ACCESS_KEY_ID="", AWS_CONTAINER_CREDENTIALS_FULL_URI=os.environ["AWS_ENDPOINT_URL"] + "/agent",
+                          AWS_CONTAINER_AUTHORIZATION_TOKEN="token",
+                          AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=write(folder + "/token", "first\n"))
+        with Background(node, "backup", "--every", "200ms", "--dir", PLACE) as backup:
+            backup.until(lambda: b"checked" in read(backup.log), "a backup")
+            write(folder + "/token", "second")
+            backup.until(lambda: "second" in used, "the renewal")
+            check(b"answered" not in read(backup.log) and "token" not in used, read(backup.log))
+        write(folder + "/token", "first\r\nHost: other")
+        must("verify", PLACE, code=1, says="must be one line")
+        os.remove(folder + "/token")
+        must("verify", PLACE, code=1, says="the container's token")
+        os.environ["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] = ""
+        must("verify", PLACE, says="sound")
+        for setting in ("sso_account_id = 1", "role_arn = a\nsource_profile = b", "role_arn = a\ncredential_source = EcsContainer"):
+            os.environ["AWS_CONFIG_FILE"] = write(folder + "/config", f"[default]\n{setting}\n")
+            must("verify", PLACE, code=1, says=setting.split()[-3] + ", which is not supported")
+        os.environ["AWS_PROFILE"] = "misspelt"
+        must("verify", PLACE, code=1, says="no profile misspelt")
+
+
+def test_the_sources_of_keys_have_the_order_of_aws() -> None:
+    def keys(token: str) -> str:
+        return f"aws_access_key_id = key\naws_secret_access_key = secret\n{token and 'aws_session_token = ' + token}\n"
+
+    folder, used = temp_folder(), set()
+    write(folder + "/json", json.dumps({"AccessKeyId": "key", "SecretAccessKey": "secret", "SessionToken": "process"}))
+    process = f"credential_process = cat {folder}/json\n"
+    with s3_servers.mock() as s3:
+        s3.before = lambda method, target, fields: used.add(fields["X-Amz-Security-Token"])
+        os.environ.update(AWS_ACCESS_KEY_ID="", AWS_CONFIG_FILE=folder + "/config", AWS_SHARED_CREDENTIALS_FILE=folder + "/credentials")
+        for config, credentials, token in ((keys("config") + process, keys("file"), "file"), (keys("config") + process, "", "process"),
+                                           ("sso_account_id = 1\n" + process, "", "process"), (keys("config"), keys(""), None)):
+            write(folder + "/config", "[default]\n" + config)
+            write(folder + "/credentials", "[default]\n" + credentials)
+            used.clear()
+            must("verify", PLACE, code=1, says="ExpiredToken")
+            check(used == {token}, config, credentials, used)
+
+
+def test_passing_faults_of_sts_are_waited_for() -> None:
+    keys = (b"<Credentials><AccessKeyId>key</AccessKeyId><SecretAccessKey>secret</SecretAccessKey>"
+            b"<SessionToken>token</SessionToken></Credentials>")
+    faults = ["IDPCommunicationError", "Throttling", "ThrottlingException", "RequestLimitExceeded"]
+    with s3_servers.mock() as s3:
+        s3.sts = lambda form: s3_servers.error(400, faults.pop()) if faults else (200, keys, {})
+        os.environ.update(AWS_ACCESS_KEY_ID="", AWS_WEB_IDENTITY_TOKEN_FILE=write(temp_folder() + "/token", "jwt"), AWS_ROLE_ARN="role")
+        must("verify", PLACE, code=1, says="has no backups")
+        faults += ["InvalidIdentityToken"]
+        must("verify", PLACE, code=1, says="trust policy")
+
+
+@labels("long")
+def test_a_slow_completion_is_waited_for() -> None:
+    completions = []
+    with Node(args=TINY) as node, s3_servers.mock() as s3:
+        s3.blanks = [25, 25, 25]
+        s3.before = lambda method, target, fields: completions.append(method == "POST" and "uploadId" in target)
+        node.client().must("SET", "k", os.urandom(9 << 20))
+        duramen(node, "backup", "--dir", PLACE)
+        check(sum(completions) == 1, "the command has hung up")
+
+
 def test_the_rules_of_services() -> None:
     def fault(method: str, target: str) -> Any:
         return next(refusals, None) if method == "POST" and "uploadId" in target else None
