@@ -9,7 +9,7 @@ layer(cli_backup SOURCES backup/backup.c backup/backup_drop.c backup/backup_fetc
   backup/backup_folder.c backup/backup_key.c backup/backup_series.c backup/backup_stop.c backup/backup_structure.c
   backup/chain.c backup/chain_survey.c backup/choose.c backup/continuous.c backup/fill.c backup/folder.c backup/hold.c
   backup/offsite.c backup/place.c backup/prefetch.c backup/retention.c backup/s3.c backup/s3_account.c
-  backup/s3_endpoint.c backup/s3_profile.c backup/s3_sign.c
+  backup/s3_endpoint.c backup/s3_profile.c backup/s3_sign.c backup/deleted.c
   backup/salvage.c backup/shell.c backup/time_text.c
   USES cli_common modules_restore)
 layer(cli_migration SOURCES migration/compare.c migration/count.c migration/export.c migration/follow.c

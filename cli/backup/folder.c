@@ -8,6 +8,7 @@
 
 #include "cli/backup/backup_key.h"
 #include "cli/backup/backup_structure.h"
+#include "cli/backup/deleted.h"
 #include "cli/backup/restore.h"
 #include "cli/backup/salvage.h"
 #include "cli/common/result.h"
@@ -124,11 +125,10 @@ static bool is_place(const char *path)
     return strcmp(path, "-") != 0 && stat(path, &status) == 0 && S_ISDIR(status.st_mode);
 }
 
-static int open_place(struct restore_input *input)
+static int open_place(struct restore_input *input, int64_t time_ms)
 {
     struct chain *chain = &input->chain;
-    if (chain_open(chain, input->file, input->key) != OK)
-        return cli_error(CLI_FAILED, "%s", chain->detail);
+    if (deleted_open_chain(input, time_ms) != OK) return cli_error(CLI_FAILED, "%s", chain->detail);
     if (chain->all.names.count > 0) return CLI_DONE;
     if (chain->all.pieces.count > 0)
         return cli_error(CLI_DAMAGED,
@@ -138,6 +138,12 @@ static int open_place(struct restore_input *input)
     return cli_error(CLI_FAILED,
         "%s has no backups; name a file that `duramen backup` has written, or its --dir",
         input->file);
+}
+
+static int open_file(struct restore_input *input)
+{
+    return deleted_find_file(input) == OK ? CLI_DONE
+                                          : cli_error(CLI_FAILED, "%s", input->chain.detail);
 }
 
 static void check_restore_flags(const struct command_line *line)
@@ -232,11 +238,12 @@ static int run_restore(const struct command_line *line)
     input->file = input->operator.in;
     int code = CLI_DONE;
     if (!is_place(input->file)) {
-        input->chain.hold = hold_take(input->file);
-    } else if ((code = open_place(input)) == CLI_DONE && input->list) {
+        if ((code = open_file(input)) == CLI_DONE) input->chain.hold = hold_take(input->file);
+    } else if ((code = open_place(input, time_ms)) == CLI_DONE && input->list) {
         code = chain_survey(&input->chain, input->cluster, NULL);
+        deleted_mention(input, code != CLI_DONE);
     } else if (code == CLI_DONE &&
-        (code = exit_code_of(restore_choose(input, time_ms))) != CLI_DONE) {
+        (code = exit_code_of(deleted_choose(input, time_ms))) != CLI_DONE) {
         cli_complain("%s", input->chain.detail);
     }
     if (code == CLI_DONE && !input->list) code = restore(input);
@@ -246,6 +253,10 @@ static int run_restore(const struct command_line *line)
 }
 
 #define RESTORE(member) OPTION_FIELD(struct restore_input, member)
+#define DELETED_OPTION                                                                             \
+    {"deleted", "WHEN", OPTION_CHOICE, RESTORE(deleted), "auto",                                   \
+        "read files behind S3's delete markers: yes, no, or auto if the others do not suffice",    \
+        .words = "auto|yes|no"}
 
 static const struct option_spec restore_options[] = {
     {"in", "FILE", OPTION_TEXT, INPUT(in), "",
@@ -259,6 +270,7 @@ static const struct option_spec restore_options[] = {
         "the last state before this flush or drop of --list"},
     {"cluster", "ID", OPTION_TEXT, RESTORE(cluster), "",
         "which cluster, if --in has backups of several"},
+    DELETED_OPTION,
     {"data", "DIR", OPTION_TEXT, INPUT(data), "",
         "the new data directory; must be absent or empty"},
     {"node", "HOST:PORT[,...]", .fallback = "",
@@ -351,6 +363,22 @@ static int verify_file(const char *path, const struct encryption_key *key, struc
     return CLI_DONE;
 }
 
+/* A lifecycle rule removes deleted versions for good, so a loss counts although they still make up for it. */
+static int verify_place(struct restore_input *input)
+{
+    int code = open_place(input, INT64_MAX);
+    if (code == CLI_DONE && input->has_lost_latest) {
+        return cli_error(CLI_DAMAGED,
+            "the latest backups of %s are deleted, and kept only behind delete markers; `restore` "
+            "still reads them, and `verify --deleted yes` checks them",
+            input->file);
+    }
+    if (code != CLI_DONE) return code;
+    code = chain_survey(&input->chain, NULL, verify_file);
+    if (code == CLI_DAMAGED) deleted_mention(input, true);
+    return code;
+}
+
 static int run_verify(const struct command_line *line)
 {
     struct restore_input *input = line->values;
@@ -367,17 +395,17 @@ static int run_verify(const struct command_line *line)
     struct backup_info info = {0};
     struct encryption_key room;
     input->key = backup_key_read(input->operator.key_file, &room);
-    int code = is_place(path) ? open_place(input) : verify_file(path, input->key, &info);
-    if (code == CLI_DONE)
-        code = is_place(path) ? chain_survey(&input->chain, NULL, verify_file)
-                              : print_backup(input, path, &info, "sound");
+    int code = is_place(path) ? verify_place(input) : open_file(input);
+    if (code == CLI_DONE && !is_place(path) &&
+        (code = verify_file(path, input->key, &info)) == CLI_DONE)
+        code = print_backup(input, path, &info, "sound");
     chain_close(&input->chain);
     input->key = NULL;
     return code;
 }
 
 static const struct option_spec verify_options[] = {
-    {"in", "PLACE", OPTION_TEXT, INPUT(in), "", "what to verify, as for restore"},
+    {"in", "PLACE", OPTION_TEXT, INPUT(in), "", "what to verify, as for restore"}, DELETED_OPTION,
     BACKUP_KEY_OPTION("the key of an encrypted backup"), {0}};
 
 const struct subcommand cli_verify = {"verify",

@@ -7,10 +7,14 @@
 
 /* What the parts of `duramen restore` share. */
 
+enum deleted { DELETED_AUTO, DELETED_YES, DELETED_NO };
+
 struct restore_input {
     struct operator_input operator; /* with --in, --data, --bucket, --key-file and --dry-run */
     const char *at, *before, *cluster, *as;
     bool list, replace, allow_older, allow_empty, allow_eviction, allow_lost_ranges, allow_partial;
+    enum deleted deleted;
+    bool shows_deleted, has_lost_latest; /* deleted.h sets them */
     /* What is restored: a full backup, and if --in names a directory or S3 prefix, the log of this chain. */
     const char *file;
     const struct encryption_key *key;

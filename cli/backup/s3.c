@@ -63,6 +63,7 @@ struct s3_request {
 
 static _Thread_local CURL *curl;
 static _Thread_local char reason[400];
+static json_t *shown_versions; /* by URL: [id, size] */
 
 enum err s3_fail(enum err err, const char *format, ...)
 {
@@ -524,6 +525,62 @@ static size_t add_prefix(char query[QUERY_SIZE], const char *url, const char *pr
     return strlen(text) - strlen(prefix);
 }
 
+static uint64_t xml_size(struct bytes object)
+{
+    char text[32];
+    uint64_t size = 0;
+    (void)bytes_decimal(
+        bytes_of_text(xml_text(object, "Size", text, sizeof text)), UINT64_MAX, &size);
+    return size;
+}
+
+static bool xml_is_true(struct bytes xml, const char *name)
+{
+    char text[8];
+    return strcmp(xml_text(xml, name, text, sizeof text), "true") == 0;
+}
+
+/* Returns the [id, size] that s3_show_version() has stored, or NULL. */
+static const json_t *find_shown(const char *url, const char *name)
+{
+    char object[2 * TEXT_SIZE];
+    snprintf(object, sizeof object, "%s/%s", url, name);
+    return json_object_get(shown_versions, object);
+}
+
+enum err s3_show_version(const char *url, const struct s3_version *version)
+{
+    char object[2 * TEXT_SIZE];
+    snprintf(object, sizeof object, "%s/%s", url, version->name);
+    if (shown_versions == NULL) shown_versions = json_object();
+    json_t *entry = json_pack("[sI]", version->id, (json_int_t)version->size);
+    return json_object_set_new(shown_versions, object, entry) == 0
+        ? OK
+        : s3_fail(ERR_NOMEM, "out of memory");
+}
+
+void s3_hide_versions(void)
+{
+    json_decref(shown_versions);
+    shown_versions = NULL;
+}
+
+static enum err list_shown(const char *url, const char *prefix,
+    enum err (*each)(void *ctx, const char *name, uint64_t size), void *ctx)
+{
+    char start[2 * TEXT_SIZE];
+    const char *object;
+    json_t *entry;
+    snprintf(start, sizeof start, "%s/%s", url, prefix);
+    json_object_foreach(shown_versions, object, entry)
+    {
+        uint64_t size = (uint64_t)json_integer_value(json_array_get(entry, 1));
+        if (strncmp(object, start, strlen(start)) == 0)
+            TRY(each(ctx, object + strlen(url) + 1, size));
+    }
+    return OK;
+}
+
 enum err s3_list(const char *url, const char *prefix,
     enum err (*each)(void *ctx, const char *name, uint64_t size), void *ctx)
 {
@@ -542,19 +599,52 @@ enum err s3_list(const char *url, const char *prefix,
         err = send_request(&request);
         struct bytes page = buffer_view(&request.answer), object;
         for (struct bytes rest = page; err == OK && xml_next(&rest, "Contents", &object);) {
-            uint64_t size = 0;
-            (void)bytes_decimal(
-                bytes_of_text(xml_text(object, "Size", text, sizeof text)), UINT64_MAX, &size);
-            if (strlen(xml_text(object, "Key", text, sizeof text)) > skipped)
-                err = each(ctx, text + skipped, size);
+            if (strlen(xml_text(object, "Key", text, sizeof text)) > skipped &&
+                find_shown(url, text + skipped) == NULL)
+                err = each(ctx, text + skipped, xml_size(object));
         }
-        goes_on = strcmp(xml_text(page, "IsTruncated", text, sizeof text), "true") == 0;
+        goes_on = xml_is_true(page, "IsTruncated");
         (void)xml_text(page, "NextContinuationToken", text, sizeof text);
         if (err == OK && goes_on && (text[0] == '\0' || strcmp(text, token) == 0)) {
             err = s3_fail(ERR_IO,
                 "S3 gives no next page of the listing; the service must support ListObjectsV2");
         }
         memcpy(token, text, sizeof token);
+    }
+    buffer_deinit(&request.answer);
+    return err == OK ? list_shown(url, prefix, each, ctx) : err;
+}
+
+enum err s3_list_versions(const char *url, const char *prefix, const char *after,
+    enum err (*each)(void *ctx, const struct s3_version *version), void *ctx)
+{
+    char query[QUERY_SIZE], previous[QUERY_SIZE] = "", key[TEXT_SIZE] = "", id[TEXT_SIZE] = "";
+    /* a service that does not know the query may answer with a ListBucketResult */
+    struct s3_request request = {
+        .method = "GET", .url = url, .query = query, .of_bucket = true, .tag = "</List"};
+    if (after[0] != '\0')
+        snprintf(key, sizeof key, "%s%s%s", key_of(url), key_of(url)[0] != '\0' ? "/" : "", after);
+    enum err err = OK;
+    for (bool goes_on = true; goes_on && err == OK;) {
+        query[0] = '\0';
+        if (key[0] != '\0') add_parameter(query, "key-marker", key);
+        size_t skipped = add_prefix(query, url, prefix);
+        if (id[0] != '\0') add_parameter(query, "version-id-marker", id);
+        add_parameter(query, "versions", "");
+        err = strcmp(query, previous) != 0
+            ? send_request(&request)
+            : s3_fail(ERR_IO, "S3 gives no next page of the versions; check the service");
+        memcpy(previous, query, sizeof previous);
+        struct bytes page = buffer_view(&request.answer), object;
+        for (struct bytes rest = page; err == OK && xml_next(&rest, "Version", &object);) {
+            if (strlen(xml_text(object, "Key", key, sizeof key)) <= skipped) continue;
+            err = each(ctx,
+                &(struct s3_version){key + skipped, xml_text(object, "VersionId", id, sizeof id),
+                    xml_size(object), xml_is_true(object, "IsLatest")});
+        }
+        (void)xml_text(page, "NextVersionIdMarker", id, sizeof id);
+        goes_on = xml_text(page, "NextKeyMarker", key, sizeof key)[0] != '\0' &&
+            xml_is_true(page, "IsTruncated");
     }
     buffer_deinit(&request.answer);
     return err;
@@ -607,7 +697,7 @@ bool s3_is_scheduled(const char *url)
 
 enum err s3_read_part(struct s3_download *download)
 {
-    char field[80];
+    char field[80], query[QUERY_SIZE];
     struct bytes first, last;
     uint64_t offset = download->offset, stated = 0;
     snprintf(field, sizeof field, "range:bytes=%llu-%llu", (unsigned long long)offset,
@@ -615,6 +705,12 @@ enum err s3_read_part(struct s3_download *download)
             (offset == 0 && download->size <= FIRST_READ ? FIRST_READ : S3_PART_BYTES) - 1);
     struct s3_request request = {
         .method = "GET", .url = download->url, .field = field, .answer = download->part};
+    const json_t *shown = json_object_get(shown_versions, download->url);
+    if (shown != NULL) {
+        query[0] = '\0';
+        add_parameter(query, "versionId", json_string_value(json_array_get(shown, 0)));
+        request.query = query;
+    }
     enum err err = send_request(&request);
     download->part = request.answer;
     bool is_empty = request.status == 416 && offset == 0;

@@ -23,6 +23,22 @@ void s3_disconnect(void);
 /* Calls each() with the names and sizes in the directory `url` that begin with `prefix`. Its error ends the listing. */
 enum err s3_list(const char *url, const char *prefix,
     enum err (*each)(void *ctx, const char *name, uint64_t size), void *ctx) MUST_CHECK;
+
+struct s3_version {
+    const char *name, *id;
+    uint64_t size;
+    bool is_latest; /* an object without such a version is behind a delete marker */
+};
+/* Like s3_list(), for the versions of the names that sort behind `after`, which may be empty. Those of one name come
+ * newest first. ERR_IO also if the service or the policy does not allow this. */
+enum err s3_list_versions(const char *url, const char *prefix, const char *after,
+    enum err (*each)(void *ctx, const struct s3_version *version), void *ctx) MUST_CHECK;
+/* From now on, this process lists and reads that version as if it were the object. While this function or
+ * s3_hide_versions() runs, no other thread may list or read. */
+enum err s3_show_version(const char *url, const struct s3_version *version) MUST_CHECK;
+/* Undoes all s3_show_version(). */
+void s3_hide_versions(void);
+
 /* Aborts the unfinished uploads there whose names is_stale() accepts. */
 enum err s3_abort_uploads(const char *url, const char *prefix,
     bool (*is_stale)(void *ctx, const char *name), void *ctx) MUST_CHECK;

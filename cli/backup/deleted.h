@@ -1,0 +1,21 @@
+#ifndef CLI_BACKUP_DELETED_H
+#define CLI_BACKUP_DELETED_H
+
+#include "cli/backup/restore.h"
+
+/* Reads backups that a versioned S3 bucket keeps behind delete markers. Object Lock does not refuse a DELETE, but only
+ * protects the version that it hides. These functions change nothing in the bucket. Unless --deleted is `yes`, they do
+ * nothing where the versions cannot be listed. After an error input->chain.detail has the message. */
+
+/* Makes input->file readable, if it names one deleted object. */
+enum err deleted_find_file(struct restore_input *input) MUST_CHECK;
+/* Opens input->chain. It gets the deleted files too if --deleted says so, or if the last state up to `time_ms` is among
+ * them. Sets input->has_lost_latest if the latest state of all is, which retention never removes. */
+enum err deleted_open_chain(struct restore_input *input, int64_t time_ms) MUST_CHECK;
+/* Like restore_choose(), but tries again with the deleted files if the others lack the state. */
+enum err deleted_choose(struct restore_input *input, int64_t time_ms) MUST_CHECK;
+/* Prints a note if the chain is without deleted files that exist. Unless it `looks_everywhere`, it looks
+ * only up to the first log segment. */
+void deleted_mention(struct restore_input *input, bool looks_everywhere);
+
+#endif
