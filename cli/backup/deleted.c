@@ -13,12 +13,13 @@ struct search {
     bool ends_at_deleted, ends_at_visible_log;
     int64_t end_ms; /* 0: no time does */
     char visible[BACKUP_NAME_SIZE]; /* the last file that is not deleted */
-    /* The result, in which markers do not count: */
-    bool has_deleted, is_last_deleted, has_visible_backup;
+    /* The result: */
+    bool has_shown;
+    bool has_deleted, is_last_deleted, has_visible_backup; /* markers do not count for these */
 };
 
 /* A file is written once, so a later version is somebody else's. Versions come newest first, and the last one stays
- * shown. A deleted `removing` marker is not true any more, and would hide losses. */
+ * shown. A deleted `removing` or `reading` marker is not true any more. */
 static enum err take_version(void *ctx, const struct s3_version *version)
 {
     struct search *search = ctx;
@@ -36,9 +37,11 @@ static enum err take_version(void *ctx, const struct s3_version *version)
         if (is_deleted ? search->ends_at_deleted : search->ends_at_visible_log && name.is_piece)
             return ERR_EXISTS;
     }
-    return search->shows && is_deleted && name.marker != MARKER_REMOVING
-        ? s3_show_version(search->place, version)
-        : OK;
+    if (!search->shows || !is_deleted || name.marker == MARKER_REMOVING ||
+        name.marker == MARKER_READING)
+        return OK;
+    search->has_shown = true;
+    return s3_show_version(search->place, version);
 }
 
 static bool is_wanted(const struct restore_input *input)
@@ -93,9 +96,9 @@ static enum err show_all(struct restore_input *input)
         .cluster = latest != NULL ? latest->cluster : input->cluster,
         .shows = true};
     enum err err = s3_list_versions(search.place, BACKUP_NAME_START, "", take_version, &search);
-    input->shows_deleted = err == OK && search.has_deleted;
-    if (!input->shows_deleted) s3_hide_versions(); /* idle markers */
-    input->has_lost_latest = input->shows_deleted && input->deleted == DELETED_AUTO &&
+    input->shows_deleted = err == OK && search.has_shown;
+    if (err != OK) s3_hide_versions();
+    input->has_lost_latest = err == OK && search.has_deleted && input->deleted == DELETED_AUTO &&
         (search.is_last_deleted || !search.has_visible_backup);
     if (input->shows_deleted) {
         fprintf(stderr,

@@ -153,6 +153,7 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 *restore* --in _PLACE_ [--list | --at _TIME_ | --before _ID_] [--bucket _NAME_ [--as _NAME_ | --replace]]
 	With \--data or \--node, restores the state of a time; with \--bucket, only that bucket, while the cluster serves.
 	If the backups lack that state, it changes nothing, and names the flag that accepts what they have.
+	In a versioned S3 bucket, it also reads deleted backups if it needs them; \--deleted yes or no overrides that.
 
 *import* _FILE_|_DIR_ [--dry-run]
 	Loads an RDB file, or an append-only file or directory, of Redis or Valkey into the running cluster (\- is standard input).
