@@ -161,6 +161,60 @@ static void run_rpoplpush(struct call *call)
     move_element(call, RIGHT, LEFT);
 }
 
+/* All elements are popped before the first is pushed, which matters if both lists are the same. */
+static void move_elements(struct call *call, struct collection *source, struct collection *target,
+    const enum side sides[2], uint64_t count, bool reverses)
+{
+    struct element element;
+    struct bytes *values = work_take(call_work(call), count * sizeof *values);
+    if (values == NULL) return;
+    walk_from(source, sides[0]);
+    for (uint64_t i = 0; i < count; i++) {
+        if (!collection_next(source, &element)) return;
+        values[reverses ? count - 1 - i : i] = element.value;
+    }
+    cut_end(source, sides[0], count);
+    answer_array(&call->answer, count);
+    for (uint64_t i = 0; i < count; i++) {
+        push(target, sides[1], values[i]);
+        answer_bytes(&call->answer, values[sides[1] == LEFT ? count - 1 - i : i]);
+    }
+    notify_push(call, target, sides[1]);
+    notify_pop(call, source, sides[0]);
+}
+
+static void run_lmovem(struct call *call)
+{
+    static const char *const amounts[] = {"count", "exactly", NULL};
+    static const char *const orders[] = {"obo", "bulk", NULL};
+    enum side sides[2];
+    int64_t most = 1;
+    int exact = call->argc == 8 ? argument_index(call->argv[5], amounts) : 0;
+    int bulk = call->argc == 8 ? argument_index(call->argv[7], orders) : 0;
+    if ((call->argc != 5 && call->argc != 8) || exact < 0 || bulk < 0) {
+        reply_syntax_error(call);
+        return;
+    }
+    if (!side_argument(call, call->argv[3], &sides[0]) ||
+        !side_argument(call, call->argv[4], &sides[1]) ||
+        (call->argc == 8 &&
+            !bounded_argument(
+                call, call->argv[6], 1, INT64_MAX, "count should be greater than 0", &most)))
+        return;
+    struct collection *source = open_list(call), *target = source;
+    if (source == NULL) return;
+    uint64_t count = collection_count(source);
+    if (count < (exact ? (uint64_t)most : 1)) {
+        answer_null_array(&call->answer);
+        return;
+    }
+    if (!bytes_equal(call->argv[1], call->argv[2]))
+        target = call_open(call, call->argv[2], TYPE_LIST);
+    if (target == NULL) return;
+    move_elements(call, source, target, sides, count < (uint64_t)most ? count : (uint64_t)most,
+        bulk && sides[0] == sides[1]);
+}
+
 /* ---- by index, which counts from the end if it is negative ---- */
 
 /* A position that is not below the list's count means that there is no such element. */
@@ -446,6 +500,9 @@ const struct command commands_list[] = {
     {"lmove", 5, COMMAND_WRITE, SPECS(KEY_AT(1, READ_DELETE), KEY_AT(2, INSERT)), run_lmove,
         "source target (LEFT|RIGHT) (LEFT|RIGHT)", "6.2.0", "O(1)",
         "Pop an element from a list and push it to another"},
+    {"lmovem", -5, COMMAND_WRITE, SPECS(KEY_AT(1, READ_DELETE), KEY_AT(2, INSERT)), run_lmovem,
+        "source target (LEFT|RIGHT) (LEFT|RIGHT) [(COUNT|EXACTLY) count (OBO|BULK)]", "8.10.0",
+        AT_END, "Pop several elements from a list and push them to another"},
     {"lmpop", -4, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEYS_COUNTED(1, READ_DELETE)),
         run_multi_pop, "key-count key... (LEFT|RIGHT) [COUNT count]", "7.0.0",
         "O(1) for each key and element", "Pop elements from the first list that has some"},

@@ -146,9 +146,9 @@ static bool replace_write(struct filter *self, const struct write *write,
         stop_skipping(self, key_set_find(self->skipped, use.database, use.key));
     } else if (is_intact && is_named(write, "smove")) {
         add_simple(self, index == 0 ? "SREM" : "SADD", use, &write->argv[3]);
-    } else if (is_intact && index == 0 && is_named(write, "lmove|rpoplpush")) {
+    } else if (is_intact && index == 0 && is_named(write, "lmove|lmovem|rpoplpush")) {
         add_simple(self, write->argc > 3 && argument_is(write->argv[3], "left") ? "LPOP" : "RPOP",
-            use, NULL);
+            use, write->argc > 6 ? &write->argv[6] : NULL);
     } else {
         return skip_key(self, write, use, why);
     }

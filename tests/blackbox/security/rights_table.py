@@ -23,7 +23,7 @@ hpexpire W 99999 fields 1 f|hpexpireat W 9999999999999 fields 1 f|hpersist W fie
 hpexpiretime R fields 1 f|httl R fields 1 f|hpttl R fields 1 f|hgetdel RW fields 1 f|hgetex RW fields 1 f|hsetex W fields 1 f v
 blmove RW W left left 0.001|blmpop 0.001 2 RW RW left|blpop RW RW 0.001|brpop RW RW 0.001|brpoplpush RW W 0.001|lindex R 0
 linsert W before v v|llen E|lmove RW W left left|lmpop 2 RW RW left|lpop RW|lpos R v|lpush W v|lpushx W v|lrange R 0 1|lrem W 0 v
-lset W 0 v|ltrim W 0 1|rpop RW|rpoplpush RW W|rpush W v|rpushx W v
+lmovem RW W left left|lset W 0 v|ltrim W 0 1|rpop RW|rpoplpush RW W|rpush W v|rpushx W v
 sadd W v|scard E|sdiff R R|sdiffstore W R R|sinter R R|sintercard 2 R R|sinterstore W R R|sismember E v|smembers R|smismember R v
 smove RW W v|spop RW|srandmember R|srem W v|sunion R R|sunionstore W R R|sscan R 0
 bzmpop 0.001 2 RW RW min|bzpopmax RW RW 0.001|bzpopmin RW RW 0.001|zadd W 1 v|zcard E|zincrby RW 1 v|zmpop 2 RW RW min|zmscore R v
