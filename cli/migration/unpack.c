@@ -36,6 +36,12 @@ static size_t convert(struct unpacker *self, void *at, size_t capacity)
         size_t result = ZSTD_decompressStream(self->zstd, &out, &in);
         if (ZSTD_isError(result)) self->damage = "zstd cannot decompress it";
         self->is_in_frame = result != 0;
+    } else if (gzip != NULL && !self->is_in_frame && (self->is_padded || raw.at[0] == 0)) {
+        /* as gzip does, ignore zeros from the last member to the end */
+        self->is_padded = true;
+        while (in.pos < raw.size && raw.at[in.pos] == 0)
+            in.pos++;
+        if (in.pos < raw.size) self->damage = "other bytes follow its compressed data";
     } else if (gzip != NULL) {
         if (!self->is_in_frame) (void)inflateReset(gzip);
         gzip->next_in = raw.at;

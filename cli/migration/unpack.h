@@ -10,6 +10,7 @@ struct unpacker {
     struct rdb_input raw;
     bool has_begun;
     bool is_in_frame; /* the input must not end here */
+    bool is_padded; /* only zeros may follow */
     struct z_stream_s *gzip;
     struct ZSTD_DCtx_s *zstd;
     const char *damage; /* after ERR_CORRUPT */
