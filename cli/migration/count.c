@@ -1,12 +1,16 @@
 #define _GNU_SOURCE
+#include <math.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "base/codec.h"
 #include "cli/migration/load.h"
+#include "cli/migration/source.h"
 
 /* Compares what an input has with what its buckets can hold, and with what they have afterwards. */
 
 enum { CLOCK_SKEW_MS = 60000, LOOKUPS_MAX = 512, STATUS_MS = 5000 };
+enum { STEPS_PER_DOUBLING = 64, LIFE_STEPS = 18 * STEPS_PER_DOUBLING }; /* 1% each, up to 3 days */
 
 #define EVICTION_ADVICE "raise the quota, or accept evictions with --allow-eviction"
 
@@ -58,6 +62,13 @@ static uint64_t without(uint64_t all, uint64_t part)
     return all > part ? all - part : 0;
 }
 
+/* Returns the place of a time in database_counts.expiring. */
+static size_t step_of(const struct loader *loader, int64_t time_ms)
+{
+    double life_s = time_ms > loader->began_ms ? (double)(time_ms - loader->began_ms) / 1000 : 0;
+    return (size_t)fmin(STEPS_PER_DOUBLING * log2(1 + life_s), LIFE_STEPS - 1);
+}
+
 bool count_key(struct loader *loader, const struct rdb_item *item)
 {
     struct database_counts *counts = &loader->counts[item->database];
@@ -69,11 +80,12 @@ bool count_key(struct loader *loader, const struct rdb_item *item)
         return false;
     counts->keys++;
     counts->bytes += item->key.size;
-    if (item->expires_ms == 0 && !item->fields_expire) return true;
-    counts->with_field_expiry += item->fields_expire;
-    int64_t life_s = item->fields_expire ? 0 : (item->expires_ms - loader->began_ms) / 1000;
-    int bits = life_s > 0 ? 64 - __builtin_clzll((uint64_t)life_s) : 0;
-    counts->expiring[bits < LIFE_BITS ? bits : LIFE_BITS - 1]++;
+    int64_t gone_ms = item->expires_ms;
+    if (item->empty_ms != 0 && (gone_ms == 0 || item->empty_ms < gone_ms)) gone_ms = item->empty_ms;
+    if (gone_ms == 0) return true;
+    if (counts->expiring == NULL) counts->expiring = calloc(LIFE_STEPS, sizeof *counts->expiring);
+    if (counts->expiring == NULL) return cli_complain("out of memory");
+    counts->expiring[step_of(loader, gone_ms)]++;
     return true;
 }
 
@@ -88,12 +100,36 @@ uint64_t count_all(const struct loader *loader)
 /* Counts the keys that cannot have expired by that time. None expires in a locked bucket. */
 static uint64_t lasting(const struct loader *loader, uint64_t bucket, int64_t time_ms)
 {
-    uint64_t keys = loader->counts[bucket].keys;
-    for (int bits = 0; bits < LIFE_BITS && !loader->target->locks; bits++) {
-        if (loader->began_ms + (INT64_C(1) << bits) / 2 * 1000 <= time_ms)
-            keys -= loader->counts[bucket].expiring[bits];
-    }
+    const struct database_counts *counts = &loader->counts[bucket];
+    uint64_t keys = counts->keys;
+    if (counts->expiring == NULL || loader->target->locks) return keys;
+    for (size_t step = 0, last = step_of(loader, time_ms); step <= last; step++)
+        keys -= counts->expiring[step];
     return keys;
+}
+
+static void take_time(const struct client_resp *resp, bool is_done, void *latest_ms)
+{
+    struct bytes rest = resp->reply;
+    struct answer_piece array;
+    uint64_t seconds;
+    int64_t time_ms = cli_wall_ms() + CLOCK_SKEW_MS;
+    if (is_done && reply_take(&rest, &array) &&
+        bytes_decimal(reply_skip(&rest).text, INT64_MAX / 1000 - 1, &seconds))
+        time_ms = ((int64_t)seconds + 1) * 1000;
+    if (time_ms > *(int64_t *)latest_ms) *(int64_t *)latest_ms = time_ms;
+}
+
+/* Returns whether expiry explains that only so many keys are left. A node whose clock is ahead expires them earlier. */
+static bool have_expired(const struct loader *loader, uint64_t bucket, uint64_t found)
+{
+    int64_t latest_ms = cli_wall_ms();
+    if (found >= lasting(loader, bucket, latest_ms)) return true;
+    struct buffer request = {0};
+    request_add(&request, "TIME", NULL, "");
+    target_ask_each(loader->target, &request, take_time, &latest_ms);
+    buffer_deinit(&request);
+    return found >= lasting(loader, bucket, latest_ms);
 }
 
 bool count_check_quota(const struct loader *loader, struct target *target, uint64_t bucket)
@@ -185,9 +221,7 @@ bool count_verify(struct loader *loader, const uint64_t *before)
         }
         uint64_t kept =
             loader->overlap != NULL ? without(others, loader->overlap->keys[bucket]) : 0;
-        /* it is not known when a hash loses its last field, and an eviction must not pass for that */
-        bool lacks = found < lasting(loader, bucket, cli_wall_ms()) +
-                loader->counts[bucket].with_field_expiry + kept;
+        bool lacks = found < lasting(loader, bucket, cli_wall_ms()) + kept;
         if (usage.evicts &&
             (usage_exceeds(&usage, 100) ||
                 has_evicted(loader, bucket, lacks && usage_exceeds(&usage, EVICTING_PERCENT)))) {
@@ -196,9 +230,7 @@ bool count_verify(struct loader *loader, const uint64_t *before)
                 figure_of(bucket).text, figure_of(others).text, figure_of(keys).text, loader->name,
                 figure_of(found).text);
         }
-        if (found >= lasting(loader, bucket, cli_wall_ms() + CLOCK_SKEW_MS) &&
-            found <= keys + others)
-            continue;
+        if (found <= keys + others && have_expired(loader, bucket, found)) continue;
         return cli_complain("bucket %s has %s keys, but %s has %s for it; stop the clients "
                             "that write there, check its quota, and run this command again",
             figure_of(bucket).text, figure_of(found).text, loader->name, figure_of(keys).text);
@@ -266,6 +298,22 @@ static bool count_bucket(struct loader *loader, uint64_t bucket, uint64_t *keys_
     return done;
 }
 
+static void take_flushes(const struct client_resp *resp, bool is_done, void *sum)
+{
+    static const char *const fields[] = {"cmdstat_flushdb", "cmdstat_flushall", "cmdstat_swapdb"};
+    for (size_t i = 0; i < sizeof fields / sizeof *fields && is_done; i++)
+        *(uint64_t *)sum += source_number(resp, fields[i], "calls=");
+}
+
+void count_note_flushes(struct loader *loader)
+{
+    struct buffer request = {0};
+    request_add(&request, "INFO commandstats", NULL, "");
+    loader->flushes = 0;
+    target_ask_each(loader->target, &request, take_flushes, &loader->flushes);
+    buffer_deinit(&request);
+}
+
 bool count_result(struct loader *loader)
 {
     uint64_t gone = loader->found = 0;
@@ -276,10 +324,16 @@ bool count_result(struct loader *loader)
         gone += without(*keys, found);
         if (found < *keys) *keys = found;
     }
-    if (!loader->may_evict) loader->expired += gone;
-    if (loader->may_evict && gone > 0) {
-        fprintf(stderr, "note: %s keys were evicted by a quota, or have expired\n",
-            figure_of(gone).text);
+    if (gone == 0) return true;
+    uint64_t flushes = loader->flushes;
+    count_note_flushes(loader);
+    if (loader->flushes == flushes && !loader->may_evict) {
+        loader->expired += gone;
+    } else {
+        fprintf(stderr, "note: %s keys %s\n", figure_of(gone).text,
+            loader->flushes == flushes
+                ? "were evicted by a quota, or have expired"
+                : "are gone already, and a client has flushed or swapped a database meanwhile");
     }
     return true;
 }

@@ -163,7 +163,6 @@ static enum err copy_all(struct follower *self)
     /* the first copy replaces each library by its name, so that a failure loses none */
     if (!self->is_first_copy) target->state.owns_functions = true;
     load_deinit(&self->loader);
-    memset(self->loader.counts, 0, sizeof self->loader.counts);
     ASSERT(target->state.phase == MIGRATION_COPYING || target->state.phase == MIGRATION_FOLLOWING);
     target->state.phase = MIGRATION_COPYING;
     if (!target_clear(target)) return ERR_CLOSED;

@@ -304,6 +304,7 @@ static bool begin(struct import *self)
         .source = bytes_of_text(self->name),
         .position = bytes_of(&self->position, sizeof self->position)};
     target->locks = self->loader.keeps_expired;
+    if (!target->locks) count_note_flushes(&self->loader);
     return self->has_begun = target_commit(target);
 }
 
@@ -404,6 +405,12 @@ static enum err read_file(struct import *self, struct replay *replay, bool may_b
     if (start.size == 0 ? is_rdb || self->parts.count > 1 : is_rdb && start.size == EOF_MARK_SIZE)
         return OK;
     if (is_rdb) return load_damaged(loader, "other bytes follow the end of its data");
+    if (bytes_have_prefix(start, bytes_of_text("VCS"))) {
+        cli_complain("%s is compressed by Valkey's `rdbcompression lz4`; unpack it with "
+                     "`tail -c +8 FILE | lz4 -d`, or save it with `rdbcompression yes`",
+            loader->name);
+        return ERR_CLOSED;
+    }
     cli_complain("%s is neither an RDB file nor an append-only file; unpack it if it is "
                  "compressed, and use `duramen restore` for a backup of Duramen",
         loader->name);
@@ -460,6 +467,7 @@ static bool load(struct import *self)
                 count_check_quota(&self->loader, target, bucket)))
             return false;
     }
+    if (target->locks) count_note_flushes(&self->loader);
     if (!target_finish(target)) return false;
     self->has_begun = false;
     return count_result(&self->loader) ||

@@ -232,4 +232,8 @@ void load_deinit(struct loader *loader)
 {
     key_set_clear(&loader->skipped);
     key_set_clear(&loader->libraries);
+    for (size_t i = 0; i < DATABASES_MAX; i++) {
+        free(loader->counts[i].expiring);
+        loader->counts[i] = (struct database_counts){0};
+    }
 }

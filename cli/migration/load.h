@@ -11,13 +11,9 @@
  *
  * ERR_CLOSED means that a function has printed an error, or that a signal has arrived. */
 
-enum { LIFE_BITS = 18 };
-
 struct database_counts {
     uint64_t keys, bytes; /* a quota counts at least this many bytes */
-    uint64_t expiring
-        [LIFE_BITS]; /* among the keys, by the bit length of the seconds that they have to live */
-    uint64_t with_field_expiry; /* among those that may expire at once */
+    uint64_t *expiring; /* a histogram of the keys' times to live; NULL: none expires */
     bool knows_evictions;
     uint64_t evictions; /* from its bucket, before the import */
 };
@@ -55,6 +51,7 @@ struct loader {
     uint64_t skipped_others; /* further keys, records and commands */
     struct key_set libraries;
     uint64_t found; /* keys in the buckets, after count_result() */
+    uint64_t flushes; /* of count_note_flushes() */
     bool has_slot_marks;
     uint64_t slots[MAP_SLOTS / 64]; /* without a target: a bit for each hash slot with a key */
     bool is_damaged; /* the printed error was about damaged input */
@@ -67,7 +64,7 @@ struct loader {
 enum err load_rdb(struct loader *loader, struct rdb_input *input) MUST_CHECK;
 /* After a pass without a target: the keys are those of one shard of a Redis Cluster. */
 bool load_is_of_shard(const struct loader *loader);
-/* Frees the sets, and leaves them empty. */
+/* Frees the sets and the counts, and leaves them empty. */
 void load_deinit(struct loader *loader);
 
 #define DATABASE_ADVICE "raise the setting `databases` on all nodes"
@@ -89,6 +86,8 @@ bool count_check_quota(const struct loader *loader, struct target *target, uint6
 bool count_note_evictions(struct loader *loader, uint64_t bucket);
 /* Compares the number of keys in each bucket with that of the RDB file. `before`: what the buckets had, or NULL. */
 bool count_verify(struct loader *loader, const uint64_t *before);
+/* For count_result(): call before clients can flush keys that have been counted. */
+void count_note_flushes(struct loader *loader);
 /* After the buckets are unlocked: takes the keys that have expired or were evicted out of the counts. */
 bool count_result(struct loader *loader);
 

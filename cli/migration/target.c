@@ -468,16 +468,37 @@ static bool ask_if_allowed(struct target *target, const char *command, const cha
     return outcome == CLIENT_REFUSED || judge(target, outcome);
 }
 
-/* Returns one value of the last reply, which has names and values. */
-static struct answer_piece field_of(const struct target *target, const char *field)
+bool target_attempt(struct target *target, const struct buffer *request)
+{
+    return exchange(target, request, take_replies, &(size_t){1}) == CLIENT_DONE;
+}
+
+void target_ask_each(const struct target *target, const struct buffer *request,
+    void (*take)(const struct client_resp *resp, bool is_done, void *ctx), void *ctx)
+{
+    for (size_t i = 0; i < target->input->node_count; i++) {
+        struct operator_input one = *target->input;
+        struct target node = {.input = &one};
+        one.current = i;
+        operator_pin(&one);
+        take(&node.resp, target_attempt(&node, request), ctx);
+        client_resp_close(&node.resp);
+    }
+}
+
+struct answer_piece reply_value_of(struct bytes rest, const char *field)
 {
     struct answer_piece name, value;
-    struct bytes rest = target->resp.reply;
     (void)reply_take(&rest, &name);
     while (reply_take(&rest, &name) && reply_take(&rest, &value)) {
         if (bytes_is_word(name.text, field)) return value;
     }
     return (struct answer_piece){0};
+}
+
+static struct answer_piece field_of(const struct target *target, const char *field)
+{
+    return reply_value_of(target->resp.reply, field);
 }
 
 static struct bytes setting_of(struct target *target, const char *name)

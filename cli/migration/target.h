@@ -89,6 +89,11 @@ bool target_ask(struct target *target, const char *command, const char *argument
 /* Sends commands, and lets take() receive their replies. Both are repeated after a temporary error. */
 bool target_exchange(struct target *target, const struct buffer *request,
     enum client_outcome (*take)(struct client_resp *resp, void *ctx), void *ctx);
+/* Sends one idempotent command, and prints no error: after a failure target->resp.detail has it. */
+bool target_attempt(struct target *target, const struct buffer *request);
+/* Sends one command to each known node, once. take() gets its reply, or the error in resp->detail. */
+void target_ask_each(const struct target *target, const struct buffer *request,
+    void (*take)(const struct client_resp *resp, bool is_done, void *ctx), void *ctx);
 bool target_count_keys(struct target *target, uint64_t bucket, uint64_t *keys_out);
 bool target_check_empty(struct target *target, uint64_t bucket, const char *advice);
 
@@ -139,6 +144,8 @@ void request_add(
     struct buffer *request, const char *before, const struct bytes *key, const char *after);
 /* Consumes one value of a reply, with all that is nested in it, and returns its first element. */
 struct answer_piece reply_skip(struct bytes *rest);
+/* Returns one value of a reply whose first element is followed by names and values; all zero if it has no such name. */
+struct answer_piece reply_value_of(struct bytes rest, const char *field);
 struct figure figure_of(uint64_t number);
 /* The beginning of a key, for messages. */
 struct key_name {

@@ -37,7 +37,7 @@ struct rdb_item {
     bool has_key;
     uint64_t database;
     int64_t expires_ms; /* 0: never */
-    bool fields_expire;
+    int64_t empty_ms; /* of the last piece of a hash: when its last field expires; 0: never */
     bool
         begins_slot; /* Redis 7.4 and later mark the first key of each hash slot in a shard's file */
     uint64_t piece; /* counts from 0 for each key */
@@ -47,7 +47,7 @@ struct rdb_item {
 enum { RDB_DETAIL_SIZE = 160 };
 
 /* Gives each item to visit(), and leaves the input at the end of the file. The checksum is verified last. Memory is
- * bounded by a few times the limit of a value, whatever the file claims.
+ * bounded by a few times the limit of a value and 256 MiB of hash templates, whatever the file claims.
  *
  * ERR_CORRUPT, and ERR_UNSUPPORTED for a format that cannot even be skipped: `detail` says more. ERR_CLOSED: visit()
  * has returned false. Other errors are those of rdb_input_need(). */

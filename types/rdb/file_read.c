@@ -1,14 +1,21 @@
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "base/option.h"
+#include "base/table.h"
 #include "base/text.h"
 #include "types/rdb/rdb_internal.h"
 
 /* No length says where a value ends, so this reader walks the structure of each. It decodes only keys and strings. The
- * elements of a collection are copied as they are, into pieces that one command can load. */
+ * elements of a collection are copied as they are, into pieces that one command can load. Only a hash with a
+ * template is rewritten, as an ordinary one, because a node does not have the file's templates. */
 
 enum {
     READ_SIZE = 256 << 10,
     PIECE_ITEMS = 2048,
     PIECE_BYTES = 128 << 10, /* uncompressed */
     VERSION_CHECKSUM = 5,
+    TEMPLATES_BYTES_MAX = 256 << 20,
 };
 
 #define RAISE_TEXT " (a larger client-memory takes up to 512 MiB)"
@@ -43,6 +50,14 @@ bool rdb_is_file(struct bytes start)
         bytes_have_prefix(start, bytes_of_text("VALKEY"));
 }
 
+struct template
+{
+    struct table_link by_id;
+    struct template *older;
+    uint64_t id;
+    size_t start, size; /* in file.names */
+};
+
 /* The first error stays; from then on all numbers are 0 and all strings empty. */
 struct file {
     struct rdb_input *input;
@@ -59,6 +74,11 @@ struct file {
     bool copies; /* parsed bytes are appended to `value`, which is a piece */
     struct buffer context; /* what the next piece begins with */
     size_t piece_items, piece_bytes;
+    struct buffer text; /* a string that is only looked at */
+    uint64_t empty_ms; /* the latest expiry of a field so far; UINT64_MAX: one has none */
+    struct table templates;
+    struct template *newest;
+    struct buffer names; /* the fields of all templates, by codec_put_text() */
 };
 
 __attribute__((format(printf, 3, 4))) static void fail(
@@ -93,6 +113,16 @@ static void consume(struct file *file)
     file->taken = 0;
 }
 
+/* Appends to the piece, unless that would be too large. */
+static void copy(struct file *file, struct bytes bytes)
+{
+    if (file->copies && file->value.size + bytes.size > value_max(file->input)) {
+        reject(file, "it has an element of about %d MiB or more" RAISE_TEXT,
+            (int)(value_max(file->input) >> 20));
+    }
+    if (file->copies) codec_put_bytes(&file->value, bytes);
+}
+
 /* The bytes last until the next call. */
 static struct bytes take(struct file *file, size_t size)
 {
@@ -104,11 +134,7 @@ static struct bytes take(struct file *file, size_t size)
     if (file->err != OK) return bytes_of("", 0);
     struct bytes bytes = bytes_of(buffer->at + buffer->head + file->taken, size);
     file->taken += size;
-    if (file->copies && file->value.size + size > value_max(file->input)) {
-        reject(file, "it has an element of about %d MiB or more" RAISE_TEXT,
-            (int)(value_max(file->input) >> 20));
-    }
-    if (file->copies) codec_put_bytes(&file->value, bytes);
+    copy(file, bytes);
     return bytes;
 }
 
@@ -164,7 +190,7 @@ static void string(struct file *file, uint64_t most, struct buffer *out)
             (unsigned long long)size, (unsigned long long)most,
             out != &file->key && size <= STRING_SIZE_MAX ? RAISE_TEXT : "");
     }
-    if (out == NULL || size > most) {
+    if (out == NULL || size > most || file->err != OK) {
         skip(file, stored);
     } else if (!compressed) {
         codec_put_bytes(out, take(file, size));
@@ -236,18 +262,51 @@ static uint64_t count_of(struct file *file)
     return count;
 }
 
-static void read_elements(struct file *file, const struct rdb_form *form)
+/* The bytes last until the next call. They are empty if the string is too large, which makes the item unsupported. */
+static struct bytes read_text(struct file *file)
+{
+    string(file, value_max(file->input), &file->text);
+    if (file->text.failed && file->err == OK) file->err = ERR_NOMEM;
+    return file->err == OK ? content_of(&file->text) : bytes_of("", 0);
+}
+
+static void note_expiry(struct file *file, bool expires, uint64_t when_ms)
+{
+    if (!expires) when_ms = UINT64_MAX;
+    if (when_ms > file->empty_ms) file->empty_ms = when_ms;
+}
+
+/* Every third entry is an expiry. The node finds what is malformed. */
+static void read_expiring_listpack(struct file *file)
+{
+    struct packed packed;
+    packed_open(&packed, PACKED_LISTPACK, read_text(file));
+    for (struct rdb_string entry; packed_next(&packed, &entry);) {
+        uint64_t when_ms;
+        if (packed.count % 3 == 0 && bytes_decimal(entry.bytes, REDIS_EXPIRY_MAX, &when_ms))
+            note_expiry(file, when_ms != 0, when_ms);
+    }
+}
+
+static void read_elements(struct file *file, const struct rdb_form *form, uint64_t first_ms)
 {
     bool plain = form->packing == PACKED_NOT;
+    bool expires = form->number == EXPIRY || form->number == EXPIRY_FROM_FIRST;
     for (uint64_t left = form_is_counted(form) ? count_of(file) : 1; left > 0 && file->err == OK;
         left--) {
         (void)next(file, PIECE_UNTAGGED);
-        if (form->code == FORM_LIST_LISTPACKS ||
-            (plain && (form->number == EXPIRY || form->number == EXPIRY_FROM_FIRST)))
-            skip_lengths(file, 1);
-        element(file);
+        skip_lengths(file, form->code == FORM_LIST_LISTPACKS);
+        if (expires && plain) {
+            uint64_t when = length(file);
+            note_expiry(file, when != 0, first_ms + when - 1);
+        }
+        (expires && !plain ? read_expiring_listpack : element)(file);
         if (plain && form->type == TYPE_HASH) element(file);
-        if (form->number == SCORE_BINARY || form->number == EXPIRY_VALKEY) skip(file, 8);
+        if (form->number == SCORE_BINARY) skip(file, 8);
+        if (form->number == EXPIRY_VALKEY) {
+            int64_t when = (int64_t)number(file, 8);
+            note_expiry(file, when != VALKEY_NEVER, when > 0 ? (uint64_t)when : 1);
+        }
         uint64_t digits = plain && form->number == SCORE_TEXT ? number(file, 1) : 0;
         if (digits < TEXT_NAN) skip(file, digits);
     }
@@ -317,22 +376,137 @@ static void read_stream(struct file *file, uint8_t form)
     if (form >= FORM_STREAM_IDEMPOTENT) read_dedup(file);
 }
 
-static void read_collection(struct file *file, const struct rdb_form *form)
+static void begin_pieces(struct file *file, uint8_t code)
 {
     file->item.kind = RDB_PIECE;
-    file->item.fields_expire = form->type == TYPE_HASH && form->number != NUMBER_NONE;
     file->piece_items = file->piece_bytes = file->value.size = file->context.size = 0;
     file->copies = file->unsupported[0] == '\0';
-    codec_put_u8(&file->value, form->code);
+    codec_put_u8(&file->value, code);
     codec_put_u16(&file->value, file->version);
-    if (form->number == EXPIRY_FROM_FIRST) skip(file, sizeof(int64_t));
     (void)keep(file, 0);
+}
+
+static void read_collection(struct file *file, const struct rdb_form *form)
+{
+    begin_pieces(file, form->code);
+    size_t start = file->value.size;
+    uint64_t first_ms = form->number == EXPIRY_FROM_FIRST ? number(file, sizeof first_ms) : 1;
+    (void)keep(file, start);
+    file->empty_ms = 0;
     if (form->type == TYPE_STREAM) read_stream(file, form->code);
-    if (form->type != TYPE_STREAM) read_elements(file, form);
+    if (form->type != TYPE_STREAM) read_elements(file, form, first_ms);
+    file->item.empty_ms = file->empty_ms <= INT64_MAX ? (int64_t)file->empty_ms : 0;
     file->copies = false;
 }
 
-/* The id of a module's type has its name in nine digits of base 64. Tagged fields follow. */
+/* ---- hash templates ---- */
+
+static void add_name(struct file *file, struct bytes name)
+{
+    size_t each = sizeof(struct template) + 4 * sizeof(void *); /* with malloc() and the table */
+    if (file->names.size + name.size + file->templates.count * each > TEMPLATES_BYTES_MAX) {
+        fail(file, ERR_UNSUPPORTED, "its hash templates take over %d MiB",
+            TEMPLATES_BYTES_MAX >> 20);
+    }
+    if (file->err == OK) codec_put_text(&file->names, name);
+    if (file->names.failed) file->err = ERR_NOMEM;
+}
+
+/* Appends the fields of a template to file->names, and returns them. */
+static struct bytes read_names(struct file *file, uint64_t format)
+{
+    size_t start = file->names.size;
+    bool was_supported = file->unsupported[0] == '\0';
+    struct packed packed = {0};
+    expect(file, format <= NAMES_COUNTED);
+    if (format == NAMES_PACKED) packed_open(&packed, PACKED_LISTPACK, read_text(file));
+    for (struct rdb_string name; packed_next(&packed, &name);)
+        add_name(file, name.bytes);
+    for (uint64_t left = format == NAMES_COUNTED ? length(file) : 0; left > 0 && file->err == OK;
+        left--)
+        add_name(file, read_text(file));
+    if (was_supported && file->unsupported[0] != '\0')
+        fail(file, ERR_UNSUPPORTED, "a hash template does not fit: %s", file->unsupported);
+    expect(file, packed.reader.err == OK && file->names.size > start);
+    return bytes_skip(content_of(&file->names), start);
+}
+
+static uint64_t hash_of_id(uint64_t id)
+{
+    return hash64(0, bytes_of(&id, sizeof id));
+}
+
+static const struct template *find_template(const struct file *file, uint64_t id)
+{
+    TABLE_EACH (&file->templates, hash_of_id(id), struct template, by_id, template) {
+        if (template->id == id) return template;
+    }
+    return NULL;
+}
+
+/* id | count | names */
+static void read_template(struct file *file)
+{
+    struct template read = {.older = file->newest, .id = length(file), .start = file->names.size};
+    if (find_template(file, read.id) != NULL)
+        fail(file, ERR_CORRUPT, "it has hash template %llu twice", (unsigned long long)read.id);
+    read.size = read_names(file, NAMES_COUNTED).size;
+    if (file->err != OK) return;
+    struct template *template = malloc(sizeof *template);
+    if (template != NULL) *(file->newest = template) = read;
+    if (template == NULL || !table_insert(&file->templates, &template->by_id, hash_of_id(read.id)))
+        file->err = ERR_NOMEM;
+}
+
+static struct bytes names_by_id(struct file *file, uint64_t id)
+{
+    const struct template *template = find_template(file, id);
+    if (template != NULL) return bytes_of(file->names.at + template->start, template->size);
+    fail(file, ERR_CORRUPT, "it lacks hash template %llu", (unsigned long long)id);
+    return bytes_of("", 0);
+}
+
+static void copy_string(struct file *file, struct bytes string)
+{
+    if (file->copies) writer_length(&file->value, string.size);
+    copy(file, string);
+    file->piece_bytes += string.size;
+}
+
+static void read_with_template(struct file *file, uint8_t code)
+{
+    size_t shared = file->names.size;
+    bool has_listpack = code <= FORM_TEMPLATE_LISTPACK_BY_ID;
+    bool has_names = code == FORM_TEMPLATE || code == FORM_TEMPLATE_LISTPACK;
+    struct codec_reader names = {0};
+    struct packed values = {0};
+    struct rdb_string value;
+    uint64_t id = 0;
+    if (has_names) names.rest = read_names(file, length(file));
+    file->names.size = shared;
+    if (has_listpack) {
+        packed_open(&values, PACKED_LISTPACK, read_text(file));
+        if (file->unsupported[0] != '\0') return;
+        expect(file, packed_next(&values, &value) && bytes_decimal(value.bytes, INT64_MAX, &id));
+    }
+    if (!has_names) names.rest = names_by_id(file, has_listpack ? id : length(file));
+    begin_pieces(file, FORM_HASH);
+    while (names.rest.size > 0 && file->err == OK) {
+        (void)next(file, PIECE_UNTAGGED);
+        copy_string(file, codec_get_text(&names));
+        if (!has_listpack) element(file);
+        if (has_listpack) expect(file, packed_next(&values, &value));
+        if (has_listpack && file->err == OK) copy_string(file, value.bytes);
+    }
+    expect(file, !packed_next(&values, &value) && values.reader.err == OK);
+    file->copies = false;
+}
+
+/* ---- what only Redis has ---- */
+
+/* The id of a module's type has its name in nine digits of base 64. Tagged fields follow. Without a key, the first says
+ * whether the record is before or after the keys. The modules of Redis Stack write such records even if they were never
+ * used, with nothing but zeros: those are not rejected. */
 static void skip_module(struct file *file)
 {
     enum { END, SIGNED, UNSIGNED, FLOAT, DOUBLE, STRING };
@@ -341,13 +515,16 @@ static void skip_module(struct file *file)
     uint64_t id = length(file);
     for (size_t i = 0; i + 1 < sizeof name; i++)
         name[i] = digits[id >> (58 - 6 * i) & 63];
-    reject(file, "it has the module type '%s'", name);
-    for (uint64_t tag; (tag = length(file)) != END;) {
+    bool is_empty =
+        !file->item.has_key && option_word("ft_index0|scdtype00|graphdata|GearsType", name) >= 0;
+    for (uint64_t tag, index = 0; (tag = length(file)) != END; index++) {
         expect(file, tag <= STRING);
-        skip_lengths(file, tag == SIGNED || tag == UNSIGNED);
+        bool is_integer = tag == SIGNED || tag == UNSIGNED;
+        if (!is_integer || (length(file) != 0 && index > 0)) is_empty = false;
         skip(file, tag == FLOAT ? sizeof(float) : tag == DOUBLE ? sizeof(double) : 0);
-        if (tag == STRING) element(file);
+        if (tag == STRING) string(file, UINT64_MAX, NULL);
     }
+    if (!is_empty) reject(file, "it has the module type '%s'", name);
 }
 
 /* count | has a cursor | [cursor] | (index, tag, value)* */
@@ -372,7 +549,8 @@ static void read_key(struct file *file, uint8_t code)
         fail(file, ERR_UNSUPPORTED, "it has record type %u, of %s", code,
             code == OPCODE_EARLY_LIBRARY ? "a release candidate" : "a module or a slot migration");
     }
-    expect(file, form != NULL || code == FORM_MODULE || code == FORM_ARRAY);
+    bool has_template = form_has_template(code, file->version);
+    expect(file, form != NULL || has_template || code == FORM_MODULE || code == FORM_ARRAY);
     string(file, VALUE_SIZE_MAX, &file->key);
     file->item.has_key = true;
     file->item.kind = RDB_STRING;
@@ -380,7 +558,9 @@ static void read_key(struct file *file, uint8_t code)
         reject(file, "the key is too long: %zu bytes, and the limit is %d", file->key.size,
             (int)KEY_SIZE_MAX);
     }
-    if (form == NULL) {
+    if (has_template) {
+        read_with_template(file, code);
+    } else if (form == NULL) {
         (code == FORM_MODULE ? skip_module : skip_array)(file);
     } else if (form->type == TYPE_STRING) {
         bool has_pages = file->input->value_max > VALUE_SIZE_MAX;
@@ -426,7 +606,12 @@ static void read_record(struct file *file, uint8_t code)
         break;
     case OPCODE_MODULE:
         skip_module(file);
+        if (file->unsupported[0] == '\0') return;
         break;
+    case OPCODE_TEMPLATE:
+        expect(file, file->version == VERSION_TEMPLATES);
+        read_template(file);
+        return;
     default:
         read_key(file, code);
     }
@@ -444,9 +629,9 @@ static void read_header(struct file *file)
     expect(file,
         (is_valkey || text_take_prefix(&digits, "REDIS")) &&
             bytes_decimal(digits, UINT16_MAX, &version) && version > 0);
-    if (is_valkey ? version != VERSION_VALKEY : version > VERSION_REDIS) {
+    if (is_valkey ? version != VERSION_VALKEY : version > VERSION_TEMPLATES) {
         fail(file, ERR_UNSUPPORTED,
-            "its format version, %.*s, is newer than that of Redis 8.8 and Valkey 9.1",
+            "its format version, %.*s, is newer than that of Redis 8.10 and Valkey 9.1",
             (int)header.size, header.at);
     }
     file->version = (uint16_t)version;
@@ -468,5 +653,12 @@ enum err rdb_read_file(struct rdb_input *input,
     buffer_deinit(&file.key);
     buffer_deinit(&file.value);
     buffer_deinit(&file.context);
+    buffer_deinit(&file.text);
+    buffer_deinit(&file.names);
+    table_deinit(&file.templates);
+    for (struct template *older; file.newest != NULL; file.newest = older) {
+        older = file.newest->older;
+        free(file.newest);
+    }
     return file.err;
 }

@@ -35,11 +35,17 @@ enum {
     FORM_STREAM_IDEMPOTENT = 26,
     FORM_STREAM_GIVEN_BACK = 27,
     FORM_ARRAY = 28,
+    /* Hashes whose field names are a *template*, which they have in front, or refer to by its id in a file. */
+    FORM_TEMPLATE_LISTPACK = 29,
+    FORM_TEMPLATE_LISTPACK_BY_ID = 30,
+    FORM_TEMPLATE = 31,
+    FORM_TEMPLATE_BY_ID = 32,
     FORM_LIBRARY = 245,
 };
 
 /* In a file, these may stand instead of a form. */
 enum {
+    OPCODE_TEMPLATE = 242,
     OPCODE_KEY_EXTRAS = 243, /* Redis: a module's data for a key. Valkey: a slot that is imported */
     OPCODE_SLOT_SIZES = 244,
     OPCODE_EARLY_LIBRARY = 246,
@@ -62,7 +68,8 @@ enum {
     VERSION_STREAM_COUNTING = 10, /* 7.0 */
     VERSION_STREAM_ACTIVE = 11, /* 7.2 */
     VERSION_FIELD_EXPIRY = 12, /* 7.4 */
-    VERSION_REDIS = 14, /* 8.8 */
+    VERSION_REDIS = 14, /* 8.8; the newest that we write */
+    VERSION_TEMPLATES = 15, /* 8.10 */
     VERSION_VALKEY = 80, /* 9; before, it counted as Redis does */
     FOOTER_SIZE = 10,
     VALKEY_NEVER = -1, /* as the expiry of a field */
@@ -166,6 +173,16 @@ enum { TEXT_NAN = 253, TEXT_INFINITY = 254, TEXT_MINUS_INFINITY = 255 }; /* inst
 
 /* NULL: there is no such form, or it is of a type that only Redis has. */
 const struct rdb_form *rdb_form_of(uint8_t code, uint16_t version);
+
+/* A template in front of a hash is NAMES_PACKED and a listpack, or NAMES_COUNTED, a count and so many strings. The
+ * values follow as strings, or as a listpack that begins with the template's id. */
+enum { NAMES_PACKED, NAMES_COUNTED };
+
+static inline bool form_has_template(uint8_t code, uint16_t version)
+{
+    return version == VERSION_TEMPLATES && code >= FORM_TEMPLATE_LISTPACK &&
+        code <= FORM_TEMPLATE_BY_ID;
+}
 
 static inline bool form_is_counted(const struct rdb_form *form)
 {

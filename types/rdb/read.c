@@ -29,6 +29,8 @@ static const struct rdb_form forms[] = {
     {FORM_EXPIRING_LISTPACK_EARLY, TYPE_HASH, PACKED_LISTPACK, EXPIRY},
     {FORM_EXPIRING, TYPE_HASH, PACKED_NOT, EXPIRY_FROM_FIRST},
     {FORM_EXPIRING_LISTPACK, TYPE_HASH, PACKED_LISTPACK, EXPIRY_FROM_FIRST},
+    {FORM_TEMPLATE_LISTPACK, TYPE_HASH, PACKED_LISTPACK, NUMBER_NONE},
+    {FORM_TEMPLATE, TYPE_HASH, PACKED_NOT, NUMBER_NONE},
     {FORM_STREAM, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
     {FORM_STREAM_COUNTING, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
     {FORM_STREAM_ACTIVE, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
@@ -54,10 +56,12 @@ static enum err check_footer(struct bytes bytes)
     if (bytes.size < FOOTER_SIZE) return ERR_INVALID;
     size_t size = bytes.size - FOOTER_SIZE;
     uint16_t version = load_u16(bytes.at + size);
-    if (version == 0 || (version > VERSION_REDIS && version != VERSION_VALKEY)) return ERR_INVALID;
-    if (rdb_crc64(bytes_of(bytes.at, size + 2)) != load_u64(bytes.at + size + 2))
+    uint64_t stated = load_u64(bytes.at + size + 2);
+    if (version == 0 || (version > VERSION_TEMPLATES && version != VERSION_VALKEY))
         return ERR_INVALID;
-    return OK;
+    /* Redis 8.10 replicates HIMPORT SET as a RESTORE without a checksum */
+    if (version == VERSION_TEMPLATES && stated == 0) return OK;
+    return rdb_crc64(bytes_of(bytes.at, size + 2)) == stated ? OK : ERR_INVALID;
 }
 
 enum err rdb_open_libraries(struct bytes payload, struct bytes *rest_out)
@@ -82,6 +86,7 @@ enum err rdb_read_library(struct work *work, struct bytes *rest, struct bytes *t
 
 const struct rdb_form *rdb_form_of(uint8_t code, uint16_t version)
 {
+    if (code >= FORM_TEMPLATE_LISTPACK && !form_has_template(code, version)) return NULL;
     for (const struct rdb_form *form = forms; form < forms + sizeof forms / sizeof *forms; form++) {
         if (form->code == code && (form->number != EXPIRY_VALKEY || version == VERSION_VALKEY))
             return form;
@@ -231,6 +236,40 @@ static void read_packed(struct reading *reading)
     reader_expect(&reading->reader, packed.reader.err == OK);
 }
 
+static void read_with_template(struct reading *reading)
+{
+    struct reader *reader = &reading->reader;
+    struct rdb_string packed_names, packed_values, name, value;
+    struct packed names = {0}, values = {0};
+    bool has_listpack = reading->form->packing == PACKED_LISTPACK;
+    uint64_t format = reader_length(reader), count = 0;
+    if (format == NAMES_PACKED) {
+        reader_string(reader, reading->work, &packed_names);
+        packed_open(&names, PACKED_LISTPACK, packed_names.bytes);
+    } else {
+        reader_expect(reader, format == NAMES_COUNTED);
+        count = reader_length(reader);
+        names.reader = *reader;
+        for (uint64_t i = 0; i < count && reader->err == OK; i++)
+            reader_string(reader, reading->work, &name);
+    }
+    if (has_listpack) {
+        reader_string(reader, reading->work, &packed_values);
+        packed_open(&values, PACKED_LISTPACK, packed_values.bytes);
+        reader_expect(reader, packed_next(&values, &value));
+    }
+    while (
+        reader->err == OK && (format == NAMES_PACKED ? packed_next(&names, &name) : count-- > 0)) {
+        if (format == NAMES_COUNTED) reader_string(&names.reader, reading->work, &name);
+        if (has_listpack) reader_expect(reader, packed_next(&values, &value));
+        if (!has_listpack) reader_string(reader, reading->work, &value);
+        add_element(reading, &(struct element){.member = name.bytes, .value = value.bytes});
+    }
+    reader_expect(reader,
+        !packed_next(&values, &value) && values.reader.err == OK && names.reader.err == OK &&
+            reading->count > 0);
+}
+
 enum err rdb_read_collection(
     struct work *work, const struct rdb_payload *payload, struct collection *collection)
 {
@@ -241,6 +280,10 @@ enum err rdb_read_collection(
     struct reader *reader = &reading.reader;
     bool plain = form->packing == PACKED_NOT;
     reading.count = collection_count(collection);
+    if (form->code >= FORM_TEMPLATE_LISTPACK) {
+        read_with_template(&reading);
+        return reader->err;
+    }
     if (form->number == EXPIRY_FROM_FIRST) reading.first_ms = reader_unsigned(reader, 8);
     uint64_t count = form_is_counted(form) && !payload->is_piece ? reader_length(reader) : 1;
     for (; (payload->is_piece ? reader->rest.size : count) > 0 && reader->err == OK; count--) {

@@ -19,6 +19,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import lib  # noqa: E402
 from differential import Redis  # noqa: E402
 from lib import Client, Node, RespError, check, main  # noqa: E402
+from rdb_bytes import length, listpack, repeated, sealed, string  # noqa: E402
 
 TEST_LABELS = ["quick"]
 
@@ -72,48 +73,12 @@ SAMPLES = {
 }
 
 
-def crc_of_byte(crc):
-    for _ in range(8):
-        crc = crc >> 1 ^ (0x95AC9329AC4BC9B5 if crc & 1 else 0)
-    return crc
-
-
-CRCS = [crc_of_byte(byte) for byte in range(256)]
-
-
-def sealed(body, version=9):
-    body, crc = body + struct.pack("<H", version), 0
-    for byte in body:
-        crc = crc >> 8 ^ CRCS[(crc ^ byte) & 255]
-    return body + struct.pack("<Q", crc)
-
-
-def length(number):
-    return bytes([number]) if number < 64 else b"\x80" + struct.pack(">I", number)
-
-
-def string(data):
-    return length(len(data)) + data
-
-
-def repeated(size):
-    """A compressed string of so many equal bytes."""
-    whole, rest = divmod(size - 1, 264)
-    compressed = b"\0x" + b"\xe0\xff\0" * whole + b"\0x" * rest
-    return b"\xc3" + length(len(compressed)) + length(size) + compressed
-
-
 def ziplist(*entries, count=None):
     body, last = b"", b""
     for entry in entries:
         last = (bytes([len(last)]) if len(last) < 254 else b"\xfe" + struct.pack("<I", len(last))) + entry
         body += last
     return string(struct.pack("<IIH", len(body) + 11, 10 + len(body) - len(last), count or len(entries)) + body + b"\xff")
-
-
-def listpack(*entries, count=None):
-    body = b"".join(entry + bytes([len(entry)]) for entry in entries)
-    return string(struct.pack("<IH", len(body) + 7, count or len(entries)) + body + b"\xff")
 
 
 ZIPPED = [b"\1a", b"\x41\0" + b"b" * 256, b"\x80\0\0\x40\0" + b"c" * 16384, b"\xf1", b"\xfd", b"\xfe\x80", b"\xc0\0\x80", b"\xf0\0\0\x80",
@@ -305,7 +270,7 @@ def test_what_is_no_payload_changes_nothing():
         for body, _ in OLD[:3] + OLD[4:5] + OLD[7:]:
             check(all(restore(sealed(body[:size])) == BAD for size in range(min(len(body), 40))), "cut off", body[:20])
         good = sealed(b"\0\1a")
-        unknown = [sealed(b"\0\1a", version) for version in (0, 15, 79, 81)]
+        unknown = [sealed(b"\0\1a", version) for version in (0, 16, 79, 81)]
         for payload in [b"", good[:-1], good[:2] + b"b" + good[3:], good[:-8] + bytes(8), *unknown]:
             check(restore(payload) == WRONG, payload)
         check("only strings, lists" in str(restore(sealed(b"\7\0"))), "a module's")

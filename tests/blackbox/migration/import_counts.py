@@ -10,13 +10,14 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import Cluster, private  # noqa: E402
+from cluster import Clock, Cluster, private  # noqa: E402
 from lib import Node, check, encode, eventually, labels, main, skip, take_seed, temp_folder  # noqa: E402
+from rdb_bytes import listpack, string  # noqa: E402
 from redis_peers import (GOLDEN, PEERS, SMALL, Background, Peer, check_same, duramen, empty, golden, library, pairs, read,  # noqa: E402
-                         snapshot, written)
+                         refused, snapshot, written)
 
 APPEND_ONLY = ["--appendonly", "yes", "--appendfsync", "no", "--auto-aof-rewrite-percentage", 0]
 
@@ -40,6 +41,90 @@ def test_compressed_files() -> None:
             empty(client)
             duramen(node, "import", "-", stdin=pack(commands), says="imported 9000 keys")
             empty(client)
+
+
+def test_padding_and_other_compression() -> None:
+    packed = gzip.compress(read(GOLDEN[0] + "/all.rdb"))
+    with Node(args=SMALL) as node:
+        for padding in (1, 600000):
+            duramen(node, "import", written(packed + bytes(padding)), "--dry-run")
+            duramen(node, "import", written(packed + bytes(padding) + packed), "--dry-run", code=3, says="other bytes follow")
+        duramen(node, "import", written(b"VCS\1\1\0\1\x04\x22\x4d\x18"), code=1, says="tail -c +8 FILE | lz4 -d")
+
+
+def expiring_dumps(expiry_ms: int) -> dict[str, list[bytes]]:
+    """For each way to expire, the type and value of a key. `other` is a field that stays."""
+    stamp, field, other = expiry_ms.to_bytes(8, "little"), b"\1f\1v", b"\1g\1v"
+    return {"key": [b"\xfc" + stamp + b"\0", b"\1v"],
+            "table": [b"\x18", stamp + b"\1\1" + field],
+            "listpack": [b"\x19", stamp + listpack(b"\x81f", b"\x81v", b"\xf4" + stamp)],
+            "valkey": [b"\x16", b"\1" + field + stamp],
+            "table with other": [b"\x18", stamp + b"\2\1" + field + b"\0" + other],
+            "listpack with other": [b"\x19", stamp + listpack(b"\x81f", b"\x81v", b"\xf4" + stamp, b"\x81g", b"\x81v", b"\0")],
+            "valkey with other": [b"\x16", b"\2" + field + stamp + other + b"\xff" * 8]}
+
+
+def import_around(node: Node, name: str, expiry_ms: int, meanwhile: Callable[[], object], *, code: int, says: str) -> None:
+    """Calls meanwhile() when the first keys are loaded. Keys of another database follow, which push those out of the import's buffers."""
+    kind, value = expiring_dumps(expiry_ms)[name]
+    keys = b"".join(kind + string(b"k%d" % i) + value for i in range(1100))
+    filler = b"\xfe\1\0\1k\1v" + b"".join(b"\0" + string(b"%d" % i) + string(bytes(9000)) for i in range(90))
+    with Background(node, "import", "-") as loading:
+        assert loading.process.stdin is not None
+        loading.process.stdin.write((b"VALKEY080" if "valkey" in name else b"REDIS0012") + keys + filler)
+        loading.until(lambda: node.client().pipeline([("SELECT", 1), ("DBSIZE",)])[1] > 0, "the first keys are loaded")
+        meanwhile()
+        loading.process.stdin.write(b"\xff" + bytes(8))
+        loading.process.stdin.close()
+        loading.ends(code, says)
+    empty(node.client())
+
+
+def test_flushed_keys_do_not_count_as_expired() -> None:
+    with Node(args=SMALL) as node:
+        client = node.client()
+        for name in expiring_dumps(0):
+            expiry_ms = int(time.time() * 1000) + (0 if "other" in name else 50000)
+            import_around(node, name, expiry_ms, lambda: client.must("FLUSHDB"), code=1, says="has 1100 for it")
+        import_around(node, "listpack", expiry_ms + 50000, lambda: client.must("DEL", "k1"), code=1, says="has 1099 keys")
+
+
+@labels("long")
+def test_keys_that_expire_during_an_import_count_as_expired() -> None:
+    def expire() -> None:
+        eventually(lambda: node.client().must("DBSIZE") == 0, what="the keys expire")
+
+    def expire_and_flush() -> None:
+        expire()
+        node.client().must("FLUSHDB")
+
+    with Node(args=SMALL) as node:
+        for name in ("key", "table", "listpack", "valkey"):
+            import_around(node, name, int(time.time() * 1000) + 2000, expire, code=0, says="expired: 1100")
+        import_around(node, "table", int(time.time() * 1000) + 2000, expire_and_flush, code=0, says="expired: 0")
+
+
+@labels("long")
+def test_a_node_whose_clock_is_ahead_expires_keys_earlier() -> None:
+    clock = Clock()
+    if not clock.installed:
+        skip("libfaketime is not installed")
+    clock.set("+30")
+    with Node(args=SMALL, env=clock.env) as node:
+        import_around(node, "key", int(time.time() * 1000) + 25000, lambda: eventually(lambda: node.client().must("DBSIZE") == 0),
+                      code=0, says="expired: 1100")
+
+
+@labels("long")
+def test_a_flush_right_after_the_buckets_open_is_no_expiry() -> None:
+    private()
+    path = file_of(*(("MSET", *(i * 1000 + k // 2 for k in range(2000))) for i in range(300)))
+    with Cluster(3, args=SMALL) as cluster, Background(cluster[0], "import", path) as loading:
+        client = cluster.client(2)
+        loading.until(lambda: refused(client.cmd("EXISTS", 0), "LOADING"), "the bucket is locked")
+        while client.cmd("FLUSHDB") != "OK":
+            time.sleep(0.002)
+        loading.ends(0, "expired: 0")
 
 
 def test_quotas_and_expiry_are_counted() -> None:

@@ -49,7 +49,7 @@ def test_a_bad_file_changes_nothing() -> None:
     whole, huge = read(GOLDEN[0] + "/all.rdb"), b"\x81" + (1 << 62).to_bytes(8, "big")
     commands = encode(["SET", "a", "text"])
     cases = [(whole[:5000], 3, "cut off"), (whole.replace(b"hello", b"jello"), 3, "checksum"), (whole + b"more", 3, "other bytes"),
-             (b"REDIS0015" + whole[9:], 1, "newer"), (b"VALKEY081" + whole[9:], 1, "newer"), (b"", 1, "neither"),
+             (b"REDIS0016" + whole[9:], 1, "newer"), (b"VALKEY081" + whole[9:], 1, "newer"), (b"", 1, "neither"),
              (b"\x1f\x8b compressed", 1, "neither"), (b"REDIS0009\x00\x01k" + huge, 3, "cut off"),
              (b"REDIS0009\x02\x01k" + huge + b"\x01a", 3, "cut off"), (b"REDIS0009\x63", 3, "malformed"),
              (read(GOLDEN[0] + "/foreign.rdb"), 1, "--skip-unsupported"), (commands + b"junk\r\n" + commands, 3, "no valid command"),
