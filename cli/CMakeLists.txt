@@ -14,9 +14,9 @@ layer(cli_backup SOURCES backup/backup.c backup/backup_drop.c backup/backup_fetc
   USES cli_common modules_restore)
 layer(cli_migration SOURCES migration/compare.c migration/count.c migration/export.c migration/follow.c
   migration/follower.c migration/import.c migration/key_set.c migration/libraries.c migration/link.c migration/load.c
-  migration/monitor.c migration/pause.c migration/promote.c migration/replay.c migration/scratch_node.c migration/skip.c
-  migration/source.c migration/target.c migration/unpack.c
-  USES cli_backup commands PkgConfig::ZLIB PkgConfig::ZSTD)
+  migration/monitor.c migration/pause.c migration/promote.c migration/replay.c migration/scratch_node.c migration/settings.c
+  migration/skip.c migration/source.c migration/target.c migration/unpack.c
+  USES cli_backup commands PkgConfig::ZLIB PkgConfig::ZSTD m)
 layer(cli_top SOURCES top/top.c top/top_ask.c top/top_draw.c top/top_frame.c top/top_poll.c USES cli_admin m)
 layer(cli_client SOURCES client/del.c client/get.c client/keys.c client/prompt.c client/prompt_editor.c
   client/prompt_help.c client/prompt_session.c client/prompt_show.c client/scan.c client/set.c client/watch.c

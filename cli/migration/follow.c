@@ -1,6 +1,8 @@
 #define _GNU_SOURCE
 #include <unistd.h>
 
+#include "base/codec.h"
+#include "base/text.h"
 #include "cli/common/result.h"
 #include "cli/migration/follower.h"
 #include "commands/families.h"
@@ -12,7 +14,7 @@ enum { POLL_US = 10000, REPEAT_MS = 300, SILENT_S = 5 };
 struct follow_input {
     struct operator_input operator;
     struct remote_access source;
-    bool promote, pause, force, cancel, restart, skip, drop_functions;
+    bool promote, pause, force, cancel, restart, skip, drop_functions, carry_settings;
 };
 
 static bool is_following(const struct migration *state)
@@ -42,16 +44,24 @@ static bool await_follower(struct target *target, int kind, uint64_t id)
     return (sent_s == 0 || target_ask(target, "MIGRATION REQUEST", "")) && !migration_interrupted;
 }
 
-static int print_answer(const struct migration *state)
+static int print_answer(struct target *target, const struct follow_input *input)
 {
-    struct bytes answer = state->answer;
-    if (state->phase != MIGRATION_NONE)
+    struct bytes settings = target->state.answer, answer;
+    struct buffer text = {0};
+    (void)text_cut(&settings, '\0', &answer);
+    if (target->state.phase != MIGRATION_NONE)
         return cli_error(CLI_FAILED, "%.*s", (int)answer.size, answer.at);
-    char *text = strndup((const char *)answer.at, answer.size);
-    int code =
-        output_json() ? result_print(json_pack("{so}", "done", result_text(text))) : CLI_DONE;
-    if (!output_json()) printf("%.*s\n", (int)answer.size, answer.at);
-    free(text);
+    json_t *result = json_object();
+    codec_put_bytes(&text, answer);
+    settings_compare(target, settings, input->carry_settings, &text, result);
+    codec_put_u8(&text, 0);
+    const char *done =
+        text.failed ? "promoted; the details are lost: out of memory" : (char *)text.at;
+    json_object_set_new(result, "done", result_text(done));
+    if (!output_json()) puts(done);
+    int code = output_json() ? result_print(json_incref(result)) : CLI_DONE;
+    json_decref(result);
+    buffer_deinit(&text);
     return code;
 }
 
@@ -65,7 +75,7 @@ static int end_following(struct follower *follower, const struct follow_input *i
     uint64_t id = ++target->next_stamp;
     if (input->force && state->phase == MIGRATION_COPYING) kind = 0;
     if (kind != 0 && !await_follower(target, kind, id)) return CLI_FAILED;
-    if (state->answered == id) return print_answer(state);
+    if (state->answered == id) return print_answer(target, input);
     if (input->cancel ? state->phase == MIGRATION_NONE : !is_following(state)) {
         return cli_error(CLI_FAILED,
             "the cluster follows no source; `duramen follow redis://HOST:PORT` begins that");
@@ -98,7 +108,8 @@ static int end_following(struct follower *follower, const struct follow_input *i
     follower->own_request = kind;
     if (follower->server.url[0] == '\0' && !source_parse(&follower->server, state->source))
         return cli_error(CLI_FAILED, "the source is not known; give its URL");
-    return follower_run(follower) && state->answer.size > 0 ? print_answer(state) : CLI_FAILED;
+    return follower_run(follower) && state->answer.size > 0 ? print_answer(target, input)
+                                                            : CLI_FAILED;
 }
 
 static int follow(struct follower *follower, const struct follow_input *input)
@@ -124,6 +135,8 @@ static int run_follow(const struct command_line *line)
             "give only one of --promote, --cancel and --restart; only --promote takes --pause or "
             "--force");
     }
+    if (input->carry_settings && (!input->promote || input->force))
+        subcommand_refuse(line, "--carry-settings needs --promote, without --force");
     if (line->word_count == 0 ? !ends
                               : !source_parse(&follower.server, bytes_of_text(line->words[0]))) {
         subcommand_refuse(
@@ -150,6 +163,8 @@ static const struct option_spec options[] = {NODE_OPTIONS,
         "catch up, compare both sides, copy the users, and open the buckets for writes"},
     {"pause", NULL, OPTION_SWITCH, FIELD(pause), "",
         "with --promote: pause writes at the source, and leave them paused"},
+    {"carry-settings", NULL, OPTION_SWITCH, FIELD(carry_settings), "",
+        "with --promote: apply the settings of the source that differ, such as maxmemory"},
     {"force", NULL, OPTION_SWITCH, FIELD(force), "",
         "with --promote: open the buckets as they are, without asking the source"},
     {"cancel", NULL, OPTION_SWITCH, FIELD(cancel), "",

@@ -76,12 +76,19 @@ enum err follower_step(struct follower *self, bool waits) MUST_CHECK;
 enum err follower_check_slots(struct follower *self, struct feed *feed) MUST_CHECK;
 
 /* promote.c. Runs the switch, and replies to the request in the record. The record has MIGRATION_NONE if the buckets
- * are open now. */
+ * are open now. The reply is a text; after a switch, a zero byte and the bytes of settings_fetch() follow. */
 enum err follower_promote(struct follower *self, bool pauses, uint64_t id) MUST_CHECK;
 
 /* Sets the reply that refuses the switch. Returns ERR_AGAIN. */
 enum err follower_refuse(struct follower *self, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+
+/* settings.c. Appends the settings of the source, read through the feeds' control connections. */
+void settings_fetch(struct follower *self, struct buffer *out);
+/* After the switch: appends lines about the fetched settings that differ in the cluster, and with `carries` sets them
+ * there. Adds the fields of docs/schemas/follow.json to `result`. */
+void settings_compare(
+    struct target *target, struct bytes fetched, bool carries, struct buffer *text, json_t *result);
 
 /* pause.c. ERR_AGAIN: the function has refused the switch.
  *

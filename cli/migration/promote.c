@@ -27,6 +27,7 @@ struct promotion {
     struct barrier barrier; /* the last one */
     bool is_quiet; /* no client has written since the barrier, and none may */
     struct buffer *suspects; /* for each shard and database: keys, as texts */
+    struct buffer settings;
 };
 
 enum err follower_refuse(struct follower *self, const char *format, ...)
@@ -500,6 +501,7 @@ static enum err promote(struct promotion *self)
             "them");
     }
     copy_users(follower);
+    settings_fetch(follower, &self->settings);
     return OK;
 }
 
@@ -530,6 +532,12 @@ enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
                 : "a day");
     }
     key_set_clear(&self->paused);
+    int pauses_size = (int)(self->answer.size - pauses_at);
+    if (err == OK && !promotion.settings.failed) {
+        codec_put_u8(&self->answer, 0);
+        codec_put_bytes(&self->answer, buffer_view(&promotion.settings));
+    }
+    buffer_deinit(&promotion.settings);
     for (size_t i = 0; i < lists; i++) {
         buffer_deinit(&promotion.suspects[i]);
         client_resp_close(&self->feeds[i / DATABASES_MAX].control);
@@ -540,9 +548,9 @@ enum err follower_promote(struct follower *self, bool pauses, uint64_t id)
         self->target.state.answer = buffer_view(&self->answer);
         err = (err == OK ? target_finish : target_commit)(&self->target) ? OK : ERR_CLOSED;
     }
-    if (err != OK && self->answer.size > pauses_at) {
-        fprintf(stderr, "the switch has not finished%.*s\n", (int)(self->answer.size - pauses_at),
-            self->answer.at + pauses_at);
+    if (err != OK && pauses_size > 0) {
+        fprintf(
+            stderr, "the switch has not finished%.*s\n", pauses_size, self->answer.at + pauses_at);
     }
     return err;
 }

@@ -168,6 +168,7 @@ static bool execute_look(
     if (!node_use(node, execution->range, bucket, &use)) {
         if (!node_counted(node)) return false;
         use.of[QUOTA_KEYS] = (int64_t)node_count(node, NODE_PENDING, execution->range, bucket);
+        use.of[QUOTA_BYTES] = 0; /* a part of them would pass for the whole */
     }
     codec_put_u8(execution->reply, FORWARD_DONE);
     for (int i = 0; i < QUOTA_MEASURES; i++)

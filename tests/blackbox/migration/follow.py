@@ -78,6 +78,19 @@ def migration(node: Node) -> Any:
     return json.loads(run("status", "--json", "--node", node.http_address).out).get("migration", {})
 
 
+def test_a_stream_of_redis_8_10() -> None:
+    """HIMPORT SET arrives as a RESTORE without a checksum, and BLMOVEM as LMOVEM."""
+    dump = b"REDIS0015\xf2\5\2\1a\1b\x20\4hash\5\1x\1y\xff" + bytes(8)
+    writes = b"".join(map(encode, [("RESTORE", "new", 0, b"\x1f\1\1\1c\1z\x0f\0" + bytes(8), "REPLACE"), ("RPUSH", "from", 1, 2, 3),
+                                   ("LMOVEM", "from", "to", "LEFT", "LEFT", "EXACTLY", 2, "OBO")]))
+    heard: list[list[bytes]] = []
+    with Node(args=SMALL) as node, recorded(b"+FULLRESYNC %040d 0\r\n$%d\r\n" % (1, len(dump)) + dump + writes, heard) as url:
+        with Background(node, "follow", url) as follower:
+            follower.until(lambda: [b"REPLCONF", b"ACK", b"%d" % len(writes)] in heard, "the last offset")
+        found = node.client().pipeline([("HGETALL", "hash"), ("HGETALL", "new"), ("LRANGE", "to", 0, -1)])
+        check(found == [[b"a", b"x", b"b", b"y"], [b"c", b"z"], [b"2", b"1"]], found)
+
+
 def test_recorded_streams() -> None:
     with Node(args=SMALL) as node:
         for folder in GOLDEN:
@@ -361,7 +374,10 @@ def test_a_redis_cluster() -> None:
         one.client.must("CLUSTER", "SETSLOT", 5, "MIGRATING", spare.client.must("CLUSTER", "MYID"))
         follower.ends(1, "migrates slots")
         one.client.must("CLUSTER", "SETSLOT", 5, "STABLE")
-        duramen(node, "follow", "--promote", "--pause", says="the same 50 keys")
+        for master in (one, spare):
+            master.client.must("CONFIG", "SET", "maxmemory", 100000000)
+        said = duramen(node, "follow", "--promote", "--pause", says="the same 50 keys").out
+        check("BUCKET SET 0 MAXBYTES 200000000 " in said, said)
 
 
 private()  # before the first peer, or it would stay outside the namespace of a cluster
