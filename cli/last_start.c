@@ -107,6 +107,8 @@ static bool is_overruled(const struct config *config, const struct memory *memor
     if (is_among("advertise-peer", memory->index)) return is_given_anew(config, "peer");
     if (is_among("advertise-resp", memory->index)) return is_given_anew(config, "listen");
     if (is_among("advertise-http", memory->index)) return is_given_anew(config, "http");
+    if (is_among("advertise-tls-resp", memory->index)) return is_given_anew(config, "tls-listen");
+    if (is_among("advertise-tls-http", memory->index)) return is_given_anew(config, "tls-http");
     if (is_among("advertise-sentinel", memory->index))
         return is_given_anew(config, "sentinel-listen");
     if (is_among(passwords, memory->index)) {

@@ -206,15 +206,18 @@ static void announce_tls(const struct server *server, const char *setting,
     announce(server, by_ip ? NULL : setting, port->text, MEMBERS_TLS_MAX, out);
 }
 
-/* Puts an advertise-* setting in place of a protocol's addresses. A TLS port beside a plain one keeps its number. */
-static void advertise(const struct server *server, const char *setting, const struct tls_port *port,
-    char plain_out[MEMBERS_ADDRESS_MAX], char tls_out[MEMBERS_ADDRESS_MAX])
+/* Puts the advertise-* settings in place of a protocol's addresses. Without `tls`, a TLS port beside a plain one gets
+ * the host of `plain` and keeps its number. */
+static void advertise(const struct server *server, const char *plain, const char *tls,
+    const struct tls_port *port, char plain_out[MEMBERS_ADDRESS_MAX],
+    char tls_out[MEMBERS_ADDRESS_MAX])
 {
-    if (setting == NULL) return;
+    const char *setting = tls != NULL ? tls : plain;
     bool has_plain = !address_is_off(plain_out);
-    if (has_plain) snprintf(plain_out, MEMBERS_ADDRESS_MAX, "%s", setting);
-    if (port == NULL || port->fd < 0) return;
-    const char *number = strrchr(has_plain && !port->shared ? port->text : setting, ':');
+    if (has_plain && plain != NULL) snprintf(plain_out, MEMBERS_ADDRESS_MAX, "%s", plain);
+    if (setting == NULL || port == NULL || port->fd < 0) return;
+    bool keeps_number = tls == NULL && has_plain && !port->shared;
+    const char *number = strrchr(keeps_number ? port->text : setting, ':');
     int size = (int)(strrchr(setting, ':') - setting);
     if ((size_t)size + strlen(number) < MEMBERS_TLS_MAX) {
         snprintf(tls_out, MEMBERS_ADDRESS_MAX, "%.*s%s", size, setting, number);
@@ -225,11 +228,12 @@ static void advertise(const struct server *server, const char *setting, const st
     }
 }
 
-/* Without an advertised address of its own, the Sentinel port keeps its number on the host of advertise-resp. */
+/* Without an advertised address of its own, the Sentinel port keeps its number on the advertised host of RESP. */
 static void name_sentinel(const struct server *server, char out[MEMBERS_ADDRESS_MAX])
 {
     const struct server_config *config = &server->config;
-    const char *resp = config->advertise_resp;
+    bool has_tls = config->advertise_tls_resp != NULL && !address_is_off(config->tls_listen);
+    const char *resp = has_tls ? config->advertise_tls_resp : config->advertise_resp;
     if (address_is_off(server->sentinel_text)) return;
     if (config->advertise_sentinel != NULL) {
         snprintf(out, MEMBERS_ADDRESS_MAX, "%s", config->advertise_sentinel);
@@ -274,8 +278,10 @@ void peer_name_addresses(struct server *server)
     const struct tls_port *http = tls != NULL ? &tls->http : NULL;
     announce_tls(server, config->tls_listen, resp, out->tls_resp);
     announce_tls(server, config->tls_http, http, out->tls_http);
-    advertise(server, config->advertise_resp, resp, out->resp, out->tls_resp);
-    advertise(server, config->advertise_http, http, out->http, out->tls_http);
+    advertise(
+        server, config->advertise_resp, config->advertise_tls_resp, resp, out->resp, out->tls_resp);
+    advertise(
+        server, config->advertise_http, config->advertise_tls_http, http, out->http, out->tls_http);
     name_sentinel(server, out->sentinel);
     name_peer_ip(server, out->peer_ip);
 }
@@ -295,11 +301,13 @@ void peer_log_advertised(const struct server *server)
     const struct server_config *config = &server->config;
     const struct peer_addresses *own = peer_addresses(server);
     if (config->advertise_peer == NULL && config->advertise_resp == NULL &&
-        config->advertise_http == NULL)
+        config->advertise_http == NULL && config->advertise_tls_resp == NULL &&
+        config->advertise_tls_http == NULL)
         return;
     log_info("other nodes and clients must reach this node at its advertised addresses",
-        "peer=%s resp=%s http=%s", own->peer, plain_or_tls(own->resp, own->tls_resp),
-        plain_or_tls(own->http, own->tls_http));
+        "peer=%s resp=%s http=%s tls_resp=%s tls_http=%s", own->peer,
+        plain_or_tls(own->resp, own->tls_resp), plain_or_tls(own->http, own->tls_http),
+        plain_or_tls("off", own->tls_resp), plain_or_tls("off", own->tls_http));
 }
 
 /* What --join names, NULL-terminated; NULL: nothing. */
@@ -340,7 +348,8 @@ static int ask_to_join(struct server *server, struct join *join)
         enum err err = join_poll(join);
         if (err == OK || err == ERR_NOT_FOUND) return 0;
         if (err != ERR_AGAIN)
-            return SERVER_FAIL(EXIT_FAILED, "--join %s was refused: %s", config->join,
+            return SERVER_FAIL(EXIT_FAILED, "--join %s was refused: %s",
+                config->join != NULL ? config->join : join->request.seeds[0],
                 join->result.detail[0] != '\0' ? join->result.detail : err_text(err));
         if (join->put_off_ns > began_ns) {
             if (strcmp(said, join->result.detail) != 0)
@@ -352,8 +361,16 @@ static int ask_to_join(struct server *server, struct join *join)
         uint64_t limit_ms = config->join_timeout_s * UINT64_C(1000);
         bool late = waited_ms > limit_ms;
         if (late || (waited_ms > JOIN_SAY_MS && why[0] == '\0')) {
-            if (seeds_diagnose(peer_seeds(server), peer_addresses(server)->peer, why))
+            const char *own = join->request.peer;
+            if (join_is_unreachable(join)) {
+                snprintf(why, sizeof why,
+                    "this node reaches the cluster, but the cluster cannot reach it back at %s, "
+                    "the "
+                    "address that it advertises; check --%s, port forwarding and firewalls",
+                    own, config->advertise_peer != NULL ? "advertise-peer" : "peer");
+            } else if (seeds_diagnose(join->request.seeds, own, why)) {
                 return SERVER_FAIL(EXIT_FAILED, "this node cannot join: %s", why);
+            }
             if (late) {
                 output_complain(NULL, "unreachable",
                     "no member has admitted this node within %u seconds (--join-timeout): %s%s",
@@ -395,13 +412,25 @@ static int found_cluster(struct server *server, struct folder *folder)
     return write_identity(folder, &identity);
 }
 
-static int join_cluster(struct server *server, struct folder *folder)
+static int refuse_other_cluster(const struct server *server, const struct folder *folder)
+{
+    return SERVER_FAIL(EXIT_USAGE,
+        "--join %s is another cluster, not the one that %s belongs to; leave the setting "
+        "out, or join with an empty data directory",
+        text_or_empty(server->config.join), folder->path);
+}
+
+int peer_join(struct server *server, struct folder *folder)
 {
     const struct server_config *config = &server->config;
+    struct rejoin_seeds known;
+    const char *const *seeds = peer_seeds(server);
+    if (seeds == NULL && !rejoin_find_seeds(folder, &known)) return 0;
+    const char *name = folder->identity.node_number != 0 ? folder->identity.name : "";
     struct join *join = calloc(1, sizeof *join);
     if (join == NULL) return EXIT_FAILED;
-    struct join_request request = {.seeds = peer_seeds(server),
-        .name = config->name != NULL ? config->name : "",
+    struct join_request request = {.seeds = seeds != NULL ? seeds : known.addresses,
+        .name = config->name != NULL ? config->name : name,
         .zone = config->zone != NULL ? config->zone : "",
         .weight = (uint16_t)config->weight,
         .blank = folder->identity.node_number == 0 && !has_data(folder),
@@ -422,6 +451,10 @@ static int join_cluster(struct server *server, struct folder *folder)
         return found_cluster(server, folder);
     }
     struct folder_identity identity = folder->identity;
+    if (identity.node_number != 0 && has_data(folder) &&
+        memcmp(identity.cluster_id, joined->cluster_id, sizeof identity.cluster_id) != 0)
+        return refuse_other_cluster(server, folder);
+    (void)rejoin_save_peers(folder, joined->peers, joined->peer_count); /* --join will do too */
     memcpy(identity.cluster_id, joined->cluster_id, sizeof identity.cluster_id);
     snprintf(identity.name, sizeof identity.name, "%s", joined->name);
     identity.ranges = joined->ranges;
@@ -445,15 +478,12 @@ int peer_settle(struct server *server, struct folder *folder)
         /* a member that never heard from the others asks again: they answer who asks twice the same */
         bool early = identity.node_number != FIRST_NUMBER && !has_data(folder);
         if (peer_seeds(server) == NULL) return 0;
-        if (early) return join_cluster(server, folder);
+        if (early) return peer_join(server, folder);
         if (seeds_fit(server, folder, identity.node_number, peer_seeds(server))) return 0;
-        return SERVER_FAIL(EXIT_USAGE,
-            "--join %s is another cluster, not the one that %s belongs to; leave the setting "
-            "out, or join with an empty data directory",
-            server->config.join, folder->path);
+        return refuse_other_cluster(server, folder);
     }
     if (peer_seeds(server) == NULL) return found_cluster(server, folder);
-    if (!folder_is_restored(&identity)) return join_cluster(server, folder);
+    if (!folder_is_restored(&identity)) return peer_join(server, folder);
     if (seeds_fit(server, folder, FIRST_NUMBER, peer_seeds(server)))
         return found_cluster(server, folder);
     return SERVER_FAIL(EXIT_FAILED,

@@ -22,6 +22,9 @@ enum {
 /* Settles which member this folder belongs to: asks to join where that is wanted, or starts a cluster of one, and
  * writes it down. Nothing happens for a folder that has a number. */
 int peer_settle(struct server *server, struct folder *folder);
+/* Asks for a number at --join, or else at the members that the data directory knows, and stores it. It takes the place
+ * of peer_settle() after node_is_dropped(). */
+int peer_join(struct server *server, struct folder *folder);
 
 /* Writes one sentence to standard error, and has the exit code as its value. */
 #define SERVER_FAIL(code, ...) (output_complain(NULL, NULL, __VA_ARGS__), (code))

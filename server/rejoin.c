@@ -12,43 +12,40 @@
 #include "base/file.h"
 #include "base/hash.h"
 #include "base/logger.h"
-#include "cluster/node/join.h"
 #include "cluster/node/level.h"
 #include "cluster/node/membership.h"
 #include "server/peer.h"
 
-enum { POLL_MS = 10, IMPATIENT_S = 5, PATH_SIZE = 4200, FILE_SIZE = JOIN_PEERS_MAX * 96 };
+enum { POLL_MS = 10, IMPATIENT_S = 5, PATH_SIZE = 4200 };
 
-static size_t describe_peers(struct server *server, char *text, size_t size)
+bool rejoin_save_peers(const struct folder *folder, const struct join_peer *peers, uint32_t count)
 {
-    struct node_member members[NODE_MEMBERS_MAX];
-    uint32_t count = node_members(server->node, members, NODE_MEMBERS_MAX);
-    size_t used = 0, lines = 0;
-    for (uint32_t i = 0; i < count && i < NODE_MEMBERS_MAX && lines < JOIN_PEERS_MAX; i++) {
-        if (members[i].peer[0] == '\0' || strcmp(members[i].peer, "off") == 0) continue;
-        int wrote =
-            snprintf(text + used, size - used, "%u %s\n", members[i].number, members[i].peer);
-        if (wrote < 0 || (size_t)wrote >= size - used) break;
-        used += (size_t)wrote;
-        lines++;
-    }
-    return used;
-}
-
-void rejoin_note_peers(struct server *server, const struct folder *folder)
-{
-    char text[FILE_SIZE], path[PATH_SIZE], fresh[PATH_SIZE];
-    size_t size = describe_peers(server, text, sizeof text);
-    uint64_t hash = hash64(0, bytes_of(text, size));
-    if (size == 0 || !node_knows_level(server->node) || hash == server->peers_hash) return;
+    char path[PATH_SIZE], fresh[PATH_SIZE];
     snprintf(path, sizeof path, "%s/peers", folder->path);
     snprintf(fresh, sizeof fresh, "%s/peers.new", folder->path);
     (void)unlink(fresh); /* whatever is there is not written through */
     FILE *file = fopen(fresh, "wxe");
-    bool written = file != NULL && fwrite(text, 1, size, file) == size;
-    if (file != NULL) written = fclose(file) == 0 && written;
+    if (file == NULL) return false;
+    bool written = true;
+    for (uint32_t i = 0; i < count; i++)
+        written = written && fprintf(file, "%u %s\n", peers[i].number, peers[i].address) > 0;
+    return fclose(file) == 0 && written && rename(fresh, path) == 0;
+}
+
+void rejoin_note_peers(struct server *server, const struct folder *folder)
+{
+    struct node_member members[NODE_MEMBERS_MAX];
+    struct join_peer peers[JOIN_PEERS_MAX] = {0};
+    uint32_t total = node_members(server->node, members, NODE_MEMBERS_MAX), count = 0;
+    for (uint32_t i = 0; i < total && i < NODE_MEMBERS_MAX && count < JOIN_PEERS_MAX; i++) {
+        if (members[i].peer[0] == '\0' || strcmp(members[i].peer, "off") == 0) continue;
+        peers[count].number = members[i].number;
+        snprintf(peers[count++].address, sizeof peers->address, "%.79s", members[i].peer);
+    }
+    uint64_t hash = hash64(0, bytes_of(peers, count * sizeof *peers));
+    if (count == 0 || !node_knows_level(server->node) || hash == server->peers_hash) return;
     /* an older or missing file only makes a later repair need the operator */
-    if (written && rename(fresh, path) == 0) server->peers_hash = hash;
+    if (rejoin_save_peers(folder, peers, count)) server->peers_hash = hash;
 }
 
 uint32_t rejoin_known_peers(const struct folder *folder, struct join_peer *out, uint32_t max)
@@ -135,26 +132,33 @@ static bool set_aside(struct folder *folder, uint16_t number)
     return made && folder_set_new(folder, true) == OK;
 }
 
+bool rejoin_find_seeds(const struct folder *folder, struct rejoin_seeds *seeds_out)
+{
+    uint32_t known = rejoin_known_peers(folder, seeds_out->peers, JOIN_PEERS_MAX), count = 0;
+    for (const struct join_peer *peer = seeds_out->peers; peer < seeds_out->peers + known; peer++) {
+        if (peer->number != folder->identity.node_number)
+            seeds_out->addresses[count++] = peer->address;
+    }
+    seeds_out->addresses[count] = NULL;
+    return count > 0;
+}
+
 bool rejoin_has_others(const struct folder *folder)
 {
-    struct join_peer peers[JOIN_PEERS_MAX];
-    uint32_t known = rejoin_known_peers(folder, peers, JOIN_PEERS_MAX);
-    return known > 1 || (known == 1 && peers[0].number != folder->identity.node_number);
+    struct rejoin_seeds seeds;
+    return rejoin_find_seeds(folder, &seeds);
 }
 
 bool rejoin_folder(struct server *server, struct folder *folder, const char *why, bool patient)
 {
-    struct join_peer peers[JOIN_PEERS_MAX];
-    const char *seeds[JOIN_PEERS_MAX + 1] = {NULL};
-    uint32_t known = rejoin_known_peers(folder, peers, JOIN_PEERS_MAX), count = 0;
-    for (uint32_t i = 0; i < known; i++) {
-        if (peers[i].number != folder->identity.node_number) seeds[count++] = peers[i].address;
-    }
-    if (count == 0 || server->io.net.ctx == NULL || server->config.accept_loss != 0) return false;
+    struct rejoin_seeds seeds;
+    if (!rejoin_find_seeds(folder, &seeds) || server->io.net.ctx == NULL ||
+        server->config.accept_loss != 0)
+        return false;
     /* the advice after the semicolon, such as --accept-loss, is for a node without other copies */
     log_error("this node's data is damaged; asking the other members to rebuild it; check the disk",
         "data=%s why=\"%.*s\"", folder->path, (int)strcspn(why, ";"), why);
-    struct join_request request = {.seeds = seeds,
+    struct join_request request = {.seeds = seeds.addresses,
         .name = folder->identity.name,
         .zone = server->config.zone == NULL ? "" : server->config.zone,
         .weight = (uint16_t)server->config.weight,

@@ -1,6 +1,7 @@
 #ifndef SERVER_REJOIN_H
 #define SERVER_REJOIN_H
 
+#include "cluster/node/join.h"
 #include "server/core/server.h"
 #include "storage/folder.h"
 
@@ -14,8 +15,16 @@
 
 /* Rewrites the file if the members have changed; cheap to call often. */
 void rejoin_note_peers(struct server *server, const struct folder *folder);
+/* Replaces the file. False: it cannot be written. */
+bool rejoin_save_peers(const struct folder *folder, const struct join_peer *peers, uint32_t count);
 /* What the file says; returns how many. */
 uint32_t rejoin_known_peers(const struct folder *folder, struct join_peer *out, uint32_t max);
+struct rejoin_seeds {
+    struct join_peer peers[JOIN_PEERS_MAX];
+    const char *addresses[JOIN_PEERS_MAX + 1]; /* point into `peers`; NULL-terminated */
+};
+/* Reads the addresses of the other members from the file. False: it names none. */
+bool rejoin_find_seeds(const struct folder *folder, struct rejoin_seeds *seeds_out);
 /* It names others than this node. */
 bool rejoin_has_others(const struct folder *folder);
 /* A repair of this very member was begun and cut off: what is in the folder must not be used. */

@@ -60,6 +60,7 @@
 
 enum {
     EXIT_AGAIN = 1000, /* no exit: the folder was renewed, start again */
+    EXIT_DROPPED = 1002, /* likewise, and ask for a new number */
     FEW_PROCESSORS = 2, /* up to here the log's thread shares the loop's */
     LEAD_WITHIN_MS = 5000, /* a node alone elects itself */
     LISTEN_BACKLOG = 4096,
@@ -506,6 +507,7 @@ static int serve(struct server *server, struct starting **starting)
     print_ready(server);
     notify("READY=1\n");
     busy_run_loop(server);
+    if (server->shutdown.joins_again) return EXIT_DROPPED;
     notify("STOPPING=1\n");
     if (!server->shutdown.leaving || server->shutdown.deletes_data) return 0;
     return SERVER_FAIL(EXIT_USAGE,
@@ -585,7 +587,8 @@ static int open_disks(struct server *server, const struct folder *folder)
     return 0;
 }
 
-static int run_once(struct server_config *config, struct process *process, uint64_t began_ns)
+static int run_once(
+    struct server_config *config, struct process *process, uint64_t began_ns, bool is_dropped)
 {
     struct folder folder = {0};
     struct starting *starting = NULL;
@@ -609,7 +612,7 @@ static int run_once(struct server_config *config, struct process *process, uint6
     if (code == 0) code = open_folder(server, &folder);
     if (code == 0) code = wal_ends_open(server);
     if (code == 0 && config->join != NULL) progress_phase(STARTING_JOINS, 0, 0);
-    if (code == 0) code = peer_settle(server, &folder);
+    if (code == 0) code = is_dropped ? peer_join(server, &folder) : peer_settle(server, &folder);
     if (code == 0) code = open_disks(server, &folder);
     if (code == 0) code = turn_open_loop(server);
     if (code == 0) server->io.disk.set_wake(server->io.disk.ctx, turn_wake_loop, &server->op);
@@ -631,9 +634,9 @@ void server_know_commands(void)
 int server_run(struct server_config *config, struct process *process)
 {
     uint64_t began_ns = clock_now_ns();
-    int code;
+    int code = 0;
     do {
-        code = run_once(config, process, began_ns);
-    } while (code == EXIT_AGAIN);
+        code = run_once(config, process, began_ns, code == EXIT_DROPPED);
+    } while (code == EXIT_AGAIN || code == EXIT_DROPPED);
     return code == PEER_STOPPED ? 0 : code;
 }

@@ -130,9 +130,15 @@ static void note_leaving(struct server *server)
 
 void shutdown_leave_if_removed(struct server *server)
 {
-    if (server->shutdown.hand_over_by_ns != 0 || !node_may_leave(server->node) ||
-        drain_awaits_removal(server))
+    if (server->shutdown.hand_over_by_ns != 0) return;
+    if (node_is_dropped(server->node)) {
+        log_warn("the cluster has given up waiting for this node's first start, so it joins again",
+            "number=%u", node_number(server->node));
+        server->shutdown.joins_again = true;
+        begin_to_stop(server);
         return;
+    }
+    if (!node_may_leave(server->node) || drain_awaits_removal(server)) return;
     note_leaving(server);
     begin_to_stop(server);
 }
@@ -171,6 +177,7 @@ void shutdown_on_signal(void *ctx)
             "signal=SIG%s from_pid=%u", sigabbrev_np((int)info.ssi_signo), info.ssi_pid);
         return;
     }
+    server->shutdown.joins_again = false;
     if (server->shutdown.hand_over_by_ns != 0) return;
     log_info("stopping", "signal=SIG%s from_pid=%u clients=%zu", sigabbrev_np((int)info.ssi_signo),
         info.ssi_pid, server->sessions.count);

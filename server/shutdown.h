@@ -7,7 +7,7 @@
 
 /* Handles one signal from server->signal_fd; `ctx` is the server. */
 void shutdown_on_signal(void *ctx);
-/* Begins the shutdown if this member was removed and other members have its data. */
+/* Begins the shutdown if this member was removed and other members have its data, or if it was dropped. */
 void shutdown_leave_if_removed(struct server *server);
 /* Call after everything is closed, if shutdown.deletes_data is set. */
 void shutdown_delete_data(const struct server *server);

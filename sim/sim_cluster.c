@@ -186,6 +186,42 @@ static void demand_writes(struct sim_cluster *cluster)
     }
 }
 
+/* Returns a member that a failed join has left behind, or without its local range; NULL: there is none. */
+static const char *find_leftover(struct sim_cluster *cluster)
+{
+    static struct node_member members[NODE_MEMBERS_MAX];
+    struct node_range meta;
+    const struct machine *leader = cluster_leader(cluster, 0, &meta);
+    if (leader == NULL) return "range 0 has no leader";
+    uint32_t count = node_members(leader->node, members, NODE_MEMBERS_MAX);
+    for (uint32_t i = 0; i < count; i++) {
+        if (strcmp(members[i].peer, SIM_WRONG_ADDRESS) == 0)
+            sim_cluster_violation(
+                cluster, "%s is admitted, but cannot be reached", members[i].name);
+        if (members[i].starts == 0) return members[i].name;
+    }
+    for (unsigned i = 0; i < cluster->machine_count; i++) {
+        const struct machine *machine = &cluster->machines[i];
+        if (machine_has_process(machine) &&
+            (machine->node == NULL || !node_is_announced(machine->node) ||
+                !node_serves(machine->node, node_local_range(machine->node))))
+            return machine->name;
+    }
+    return NULL;
+}
+
+static void demand_no_failed_joins(struct sim_cluster *cluster)
+{
+    if (cluster->nemesis.scenario.rates[SIM_FAULT_SLOW_JOIN] == 0) return;
+    uint64_t ticks = 0;
+    for (const char *name; going(cluster) && (name = find_leftover(cluster)) != NULL;) {
+        tick(cluster, &ticks);
+        if (ticks * 10 > SIM_CONVERGED_MS)
+            stuck(cluster, "a failed join has left a member unusable", name);
+    }
+    run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after a late join");
+}
+
 /* Without faults there is one soon. */
 static void demand_backup(struct sim_cluster *cluster)
 {
@@ -636,6 +672,7 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     if (cluster->workers != NULL) workers_enter(cluster->workers, WORKERS_SERVE);
     demand_writes(cluster);
     run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after the faults");
+    demand_no_failed_joins(cluster);
     demand_master(cluster);
     demand_layouts(cluster);
     demand_elements(cluster);

@@ -61,7 +61,10 @@
     X(SLOW_SYNC, "disks whose syncs take up to 3 s")                                               \
     X(AHEAD, "wall clocks ahead for a while, then set right")                                      \
     X(LATE, "restarts with a late wall clock")                                                     \
-    X(REPLICAS, "changes of the number of replicas")
+    X(REPLICAS, "changes of the number of replicas")                                               \
+    X(WRONG_ADDRESS, "joins with an address that nobody reaches")                                  \
+    X(ABANDONED_JOIN, "nodes that were admitted and never started")                                \
+    X(SLOW_JOIN, "nodes that started long after their admission")
 
 #define SIM_FAULT_ENUM(name, text) SIM_FAULT_##name,
 enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };

@@ -24,6 +24,8 @@ enum {
     SLOT_SIZE = 64 * 1024,
 };
 
+#define SIM_WRONG_ADDRESS "10.0.0.15:7381" /* no machine has it */
+
 enum machine_state {
     MACHINE_EMPTY, /* no folder: may join */
     MACHINE_JOINING,
@@ -90,6 +92,7 @@ struct machine {
     bool open; /* to clients */
     struct join join;
     bool replacing; /* joins in the place of a dead member of its name */
+    uint64_t give_up_ns; /* of a join with SIM_WRONG_ADDRESS; 0: its address is right */
     uint64_t next_tick_ns, poll_ns, restart_ns, paused_until_ns, stop_by_ns;
     uint64_t woke_ns; /* its last pause ended */
     bool in_turn;

@@ -376,12 +376,27 @@ void machine_start(struct machine *machine)
         (unsigned long long)machine->starts.count);
 }
 
+/* The rates of these faults are per million joins, not ticks. */
+static bool join_fails(struct machine *machine, enum sim_fault fault)
+{
+    struct sim_cluster *cluster = machine->cluster;
+    uint32_t rate = cluster->nemesis.scenario.rates[fault];
+    if (!cluster->chaos || rate == 0 || !prng_chance(&cluster->nemesis.prng, rate, 1000000))
+        return false;
+    cluster->result->faults[fault]++;
+    sim_cluster_note(cluster, "m%u is one of the %s", machine->index, sim_fault_text(fault));
+    return true;
+}
+
 void machine_join(struct machine *machine, bool replace)
 {
+    enum { GIVE_UP_MS = 3000 };
     ASSERT(!machine_has_process(machine));
     struct sim_cluster *cluster = machine->cluster;
     /* who asked before and did not hear the answer asks again under the same store id */
     if (replace || machine->number != 0) machine_wipe(machine);
+    bool is_wrong = join_fails(machine, SIM_FAULT_WRONG_ADDRESS);
+    machine->give_up_ns = is_wrong ? cluster->now_ns + GIVE_UP_MS * MILLISECOND : 0;
     machine->founder = false;
     machine->replacing = replace;
     process_begins(machine);
@@ -389,7 +404,7 @@ void machine_join(struct machine *machine, bool replace)
         .seeds = machine->seeds,
         .name = machine->name,
         .zone = "",
-        .peer = machine->peer_address,
+        .peer = is_wrong ? SIM_WRONG_ADDRESS : machine->peer_address,
         .resp = machine->resp_address,
         .http = machine->http_address,
         .replace = replace,
@@ -402,10 +417,25 @@ void machine_join(struct machine *machine, bool replace)
         cluster, "m%u asks to %s", machine->index, replace ? "replace itself" : "join");
 }
 
+/* The operator gives the node a new disk, and at times gives up on a further member. */
+static void join_again_empty(struct machine *machine)
+{
+    struct prng *prng = &machine->cluster->nemesis.prng;
+    machine_wipe(machine);
+    bool is_needed = machine->tainted || machine->index < machine->cluster->member_count;
+    if (!is_needed && prng_chance(prng, 1, 2)) return;
+    leave_process(machine, machine->replacing ? MACHINE_DAMAGED : MACHINE_EMPTY,
+        prng_below(prng, 20000 * MILLISECOND));
+}
+
 static void joined(struct machine *machine)
 {
     struct sim_cluster *cluster = machine->cluster;
     const struct join_result *result = &machine->join.result;
+    if (join_fails(machine, SIM_FAULT_ABANDONED_JOIN)) {
+        join_again_empty(machine);
+        return;
+    }
     memcpy(machine->cluster_id, result->cluster_id, sizeof machine->cluster_id);
     machine->number = result->number;
     machine->ranges = result->ranges;
@@ -426,6 +456,11 @@ static void joined(struct machine *machine)
             other->index, machine->number);
     cluster->result->faults[machine->replacing ? SIM_FAULT_WIPE : SIM_FAULT_JOIN]++;
     machine->removing = machine->removed = machine->removal_asked = false;
+    if (join_fails(machine, SIM_FAULT_SLOW_JOIN)) {
+        machine_crash(machine, false, (8000 + prng_below(&cluster->prng, 10000)) * MILLISECOND);
+        machine->state = MACHINE_DOWN;
+        return;
+    }
     if (!bring_up(machine)) return;
     sim_cluster_note(cluster, "m%u joined as number %u", machine->index, machine->number);
 }
@@ -438,6 +473,8 @@ static void join_turn(struct machine *machine)
         joined(machine);
         return;
     }
+    if (machine->give_up_ns != 0 && cluster->now_ns >= machine->give_up_ns)
+        join_again_empty(machine);
     if (err == ERR_AGAIN) return;
     sim_cluster_note(cluster, "m%u may not join: %s %s", machine->index, err_name(err),
         machine->join.result.detail);
@@ -502,6 +539,14 @@ static void check_has_no_vote(const struct machine *machine, const struct machin
 /* The operator has this member removed, and its data is with others: server/shutdown.c ends the process then. */
 static void leave_if_removed(struct machine *machine)
 {
+    if (machine->state == MACHINE_RUNNING && node_is_dropped(machine->node) &&
+        node_serves(machine->node, node_local_range(machine->node))) {
+        sim_cluster_note(machine->cluster, "m%u is dropped", machine->index);
+        machine_crash(machine, false, 0);
+        machine->number = 0; /* it keeps its disk */
+        machine->state = MACHINE_EMPTY;
+        return;
+    }
     if (machine->state != MACHINE_RUNNING || !node_may_leave(machine->node)) return;
     for (unsigned i = 0; i < machine->cluster->machine_count; i++)
         check_has_no_vote(machine, &machine->cluster->machines[i]);

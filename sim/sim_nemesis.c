@@ -800,7 +800,9 @@ void nemesis_heal(struct sim_cluster *cluster)
         }
         sim_kv_fail_commit(cluster->stores, machine->store, 0, OK);
         uint64_t soon = cluster->now_ns + 100 * MILLISECOND;
-        if (machine->restart_ns != UINT64_MAX && machine->restart_ns > soon &&
+        bool is_slow = machine->state == MACHINE_DOWN &&
+            machine->starts.count == 0; /* no range waits for it */
+        if (machine->restart_ns != UINT64_MAX && machine->restart_ns > soon && !is_slow &&
             machine->state != MACHINE_STOPPING)
             machine->restart_ns = soon;
     }

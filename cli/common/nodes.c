@@ -122,8 +122,12 @@ static enum client_outcome identify_by_resp(struct client_resp *resp, struct ide
     field_of(
         resp, tls ? "tls_http_address" : "http_address", identity->http, sizeof identity->http);
     struct identity advertised = *identity;
-    field_of(resp, "advertised_resp", advertised.resp, sizeof advertised.resp);
-    field_of(resp, "advertised_http", advertised.http, sizeof advertised.http);
+    bool has_resp = tls && client_resp_field(resp, "advertised_tls_resp").size > 0;
+    bool has_http = tls && client_resp_field(resp, "advertised_tls_http").size > 0;
+    field_of(resp, has_resp ? "advertised_tls_resp" : "advertised_resp", advertised.resp,
+        sizeof advertised.resp);
+    field_of(resp, has_http ? "advertised_tls_http" : "advertised_http", advertised.http,
+        sizeof advertised.http);
     if (advertised.http[0] != '\0' && is_advertised(resp->node, identity->resp, advertised.resp))
         *identity = advertised;
     if (identity->name[0] != '\0') return CLIENT_DONE;

@@ -8,7 +8,7 @@
 /* The table itself and its stored form; what may change in it is decided in members_decide.c. */
 
 enum { VERSION = 1, VERSION_WEIGHT = 2, FIXED = 1 + 1 + 2 + 2 + 2 + 8 + 8 + MEMBERS_STORE_ID };
-enum { FLAG_JOINED = 1, FLAG_REPLACEABLE = 2 };
+enum { FLAG_JOINED = 1, FLAG_REPLACEABLE = 2, FLAG_DROPPED = 4 };
 /* Records that came later: u8 version | u8 0 | u16[3] | of a program u64 start | u8 size | text. Programs before 0.3.0
  * tell a member's record by what it has, not by the key; the 0 is where that has its state. */
 enum { PROGRAM_HEAD = 16 };
@@ -68,8 +68,9 @@ size_t member_encode(const struct member *member, uint8_t *at)
     bool weighted = member->weight != PLACE_WEIGHT_ONE;
     codec_put_u8(&out, weighted ? VERSION_WEIGHT : VERSION);
     codec_put_u8(&out, member->state);
-    codec_put_u16(
-        &out, (member->joined ? FLAG_JOINED : 0) | (member->replaceable ? FLAG_REPLACEABLE : 0));
+    codec_put_u16(&out,
+        (member->joined ? FLAG_JOINED : 0) | (member->replaceable ? FLAG_REPLACEABLE : 0) |
+            (member->dropped ? FLAG_DROPPED : 0));
     codec_put_u16(&out, member->number);
     codec_put_u16(&out, member->successor);
     codec_put_u64(&out, member->incarnation);
@@ -93,6 +94,7 @@ enum err member_decode(struct bytes value, struct member *member_out)
     uint16_t flags = codec_get_u16(&in);
     member.joined = (flags & FLAG_JOINED) != 0;
     member.replaceable = (flags & FLAG_REPLACEABLE) != 0;
+    member.dropped = flags == FLAG_DROPPED && member.state == MEMBER_REMOVED;
     member.number = codec_get_u16(&in);
     member.successor = codec_get_u16(&in);
     member.incarnation = codec_get_u64(&in);
@@ -108,7 +110,7 @@ enum err member_decode(struct bytes value, struct member *member_out)
     codec_expect(&in, version == (member.weight == PLACE_WEIGHT_ONE ? VERSION : VERSION_WEIGHT));
     codec_expect(&in, member.weight >= PLACE_WEIGHT_LEAST && member.weight <= PLACE_WEIGHT_MOST);
     codec_expect(&in, member.state >= MEMBER_JOINING && member.state <= MEMBER_REMOVED);
-    codec_expect(&in, (flags & ~(FLAG_JOINED | FLAG_REPLACEABLE)) == 0);
+    codec_expect(&in, member.dropped || (flags & ~(FLAG_JOINED | FLAG_REPLACEABLE)) == 0);
     codec_expect(&in, member.number != 0 && member.number != UINT16_MAX && member.name[0] != '\0');
     if (!codec_at_end(&in)) return ERR_CORRUPT;
     *member_out = member;
@@ -328,8 +330,9 @@ const struct member *members_by_store(
     const struct members *members, const uint8_t store_id[MEMBERS_STORE_ID])
 {
     for (uint32_t i = 0; i < members->count; i++) {
-        if (memcmp(members->at[i].store_id, store_id, MEMBERS_STORE_ID) == 0)
-            return &members->at[i];
+        const struct member *member = &members->at[i];
+        if (!member->dropped && memcmp(member->store_id, store_id, MEMBERS_STORE_ID) == 0)
+            return member;
     }
     return NULL;
 }

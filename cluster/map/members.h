@@ -48,6 +48,7 @@ struct member {
     uint8_t state; /* enum member_state */
     bool joined; /* has started with this number: ranges may have it in their configuration */
     bool replaceable; /* the operator allows that a new folder takes its name */
+    bool dropped; /* removed because it did not start in time; its data directory may join again */
     uint16_t weight; /* its share of copies and leads, in hundredths: PLACE_WEIGHT_ONE */
     uint64_t incarnation; /* starts of its folder, as of the last one the cluster knows */
     uint64_t boot; /* drawn at random by that process: tells it from a copy of its folder */
@@ -105,7 +106,7 @@ enum err members_apply(struct members *members, uint64_t index, struct bytes key
 const struct member *members_by_number(const struct members *members, uint16_t number);
 /* The member that has the name now: not removed, and no other took its place. */
 const struct member *members_by_name(const struct members *members, const char *name);
-/* The member whose folder has this store id; also a removed one. */
+/* The member whose folder has this store id; also a removed one, but not a dropped one. */
 const struct member *members_by_store(
     const struct members *members, const uint8_t store_id[MEMBERS_STORE_ID]);
 /* How many are not removed. */
@@ -207,6 +208,10 @@ bool members_decide_up(const struct members *members, uint16_t number, struct me
     struct members_decision *decision_out);
 /* Removes a leaving node. `named`: it is still in some range's configuration, so it cannot be removed yet. */
 bool members_decide_gone(const struct members *members, uint16_t number, bool named,
+    struct members_decision *decision_out);
+/* Undoes the admission of a node that has not started for `waited_s`. A member that it was to replace gets its name
+ * back, and stays replaceable. The wait doubles each time for one data directory, so a slow node gets in at last. */
+bool members_decide_drop(const struct members *members, uint16_t number, uint64_t waited_s,
     struct members_decision *decision_out);
 /* The next step to a higher level, if there is one. The goal rises when all present members speak it and are there; the
  * level, when all have prepared for the goal. `own`: the program of the node that decides. */

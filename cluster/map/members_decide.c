@@ -547,3 +547,39 @@ bool members_decide_gone(const struct members *members, uint16_t number, bool na
     if (named) return refuse(decision_out, "%s still has replicas", member->name);
     return set_state(member, MEMBER_REMOVED, decision_out);
 }
+
+bool members_decide_drop(const struct members *members, uint16_t number, uint64_t waited_s,
+    struct members_decision *decision_out)
+{
+    enum { FIRST_WAIT_S = 10, WAIT_MAX_S = 3600 };
+    *decision_out = (struct members_decision){0};
+    const struct member *member = members_by_number(members, number), *replaced = NULL;
+    if (member == NULL || member->joined || member->state == MEMBER_REMOVED ||
+        member->successor != 0)
+        return refuse(decision_out, "number %u is not joining", (unsigned)number);
+    uint64_t wait_s = FIRST_WAIT_S;
+    uint16_t heir = number;
+    /* a successor has a higher number, so this loop follows a chain of replacements that never started */
+    for (uint32_t i = members->count; i-- > 0;) {
+        const struct member *other = &members->at[i];
+        bool is_same = memcmp(other->store_id, member->store_id, MEMBERS_STORE_ID) == 0;
+        if (other->dropped && is_same && wait_s < WAIT_MAX_S) wait_s *= 2;
+        if (other->successor != heir || replaced != NULL) continue;
+        heir = other->number;
+        if (other->joined) replaced = other;
+    }
+    if (waited_s < wait_s) return refuse(decision_out, "%s may still start", member->name);
+    struct member changed = *member;
+    changed.state = MEMBER_REMOVED;
+    changed.dropped = true;
+    changed.replaceable = false;
+    change(decision_out, &changed);
+    if (replaced != NULL && replaced->state == MEMBER_LEAVING) {
+        changed = *replaced;
+        changed.state = MEMBER_MEMBER;
+        changed.successor = 0;
+        changed.replaceable = true;
+        change(decision_out, &changed);
+    }
+    return accept(decision_out, number, "%s has not started, and is dropped", member->name);
+}

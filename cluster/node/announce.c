@@ -14,7 +14,9 @@ enum {
     ANSWER_SLOTS = 64,
     ANSWER_NUMBER = 0xff40, /* addresses of nodes that ask to join */
     HINT_NUMBER = 0xff80, /* addresses where members may be */
-    ANNOUNCE_REFUSAL = 1, /* message.flags */
+    /* message.flags */
+    ANNOUNCE_REFUSAL = 1,
+    ANNOUNCE_DROPPED = 2,
 };
 
 struct members_identity own_identity(const struct node *node)
@@ -58,6 +60,11 @@ bool node_is_announced(const struct node *node)
         self->boot == own_boot(node) && strcmp(self->peer, text_or_empty(node->config.peer)) == 0 &&
         strcmp(self->resp, text_or_empty(node->config.resp)) == 0 &&
         strcmp(self->http, text_or_empty(node->config.http)) == 0;
+}
+
+bool node_is_dropped(const struct node *node)
+{
+    return node->membership.dropped;
 }
 
 void send_to_address(struct node *node, const char *address, struct message message)
@@ -120,6 +127,21 @@ static void decide_self(struct node *node)
     (void)membership_propose(node, &decision);
 }
 
+/* Members accept this node's connections, and none has ever sent it anything. */
+static void warn_if_unreachable(struct node *node)
+{
+    enum { FIRST_S = 5, EVERY_S = 60 };
+    bool is_connected = false;
+    PEER_EACH (node, peer) {
+        if (peer->heard_ns != 0) return;
+        is_connected |= peer->up;
+    }
+    if (!is_connected || ++node->membership.unreached_s % EVERY_S != FIRST_S) return;
+    log_error("this node reaches other members, but they cannot reach it at the address that it "
+              "advertises; check --advertise-peer or --peer, and firewalls",
+        "peer=%s", text_or_empty(node->config.peer));
+}
+
 void announce_tick(struct node *node)
 {
     /* A founder is not ready without its own record, so it does not spend its turn while it cannot propose that. */
@@ -143,6 +165,7 @@ void announce_tick(struct node *node)
                 question);
     }
     ask_hints(node, !told || lost, question);
+    warn_if_unreachable(node);
 }
 
 /* Tells a process that it must not go on. `boot`: the one that is meant; 0: whoever is there. What an earlier process
@@ -150,6 +173,12 @@ void announce_tick(struct node *node)
 static void refuse_restart(
     struct node *node, uint16_t number, uint64_t boot, const char *address, const char *why)
 {
+    const struct member *member = members_by_number(&node->membership.table, number);
+    if (member != NULL && member->dropped) {
+        send_to_address(node, address,
+            (struct message){.type = WIRE_ANNOUNCE, .flags = ANNOUNCE_DROPPED, .group = number});
+        return;
+    }
     struct peer *peer = peer_of(node, number);
     bool again = peer != NULL && boot != 0 && peer->refused_boot == boot;
     if (!again)
@@ -267,6 +296,10 @@ bool announce_on_message(struct node *node, struct peer *peer, const struct mess
     uint16_t from = peer->number;
     struct join_question question;
     const struct members_identity *identity = &question.identity;
+    if (message->flags == ANNOUNCE_DROPPED) {
+        node->membership.dropped |= message->group == node->config.number;
+        return true;
+    }
     if (message->flags == ANNOUNCE_REFUSAL) {
         /* the answer: this process must not go on */
         struct codec_reader in = {.rest = message->body};
@@ -373,18 +406,50 @@ static bool address_taken(struct node *node, const struct members_identity *iden
     return false;
 }
 
+static void echo(struct node *node, const struct join_question *question)
+{
+    enum { WARN_EVERY = 16 }; /* requests: about five seconds */
+    const struct members_identity *identity = &question->identity;
+    if (question->unanswered % WARN_EVERY == 0) {
+        log_warn(
+            "a node asks to join, but gets no answers at the address that it advertises; check "
+            "its --advertise-peer or --peer, and firewalls",
+            "name=%s peer=%s", identity->name, identity->peer);
+    }
+    uint8_t bytes[JOIN_MESSAGE_MAX];
+    struct bytes body = bytes_of(bytes, join_echo_encode(bytes, question));
+    send_to_address(node, identity->peer, (struct message){.type = WIRE_JOIN_REPLY, .body = body});
+}
+
+/* The name belongs to a node that was admitted and has not started. Soon that node has started, or is dropped. */
+static bool awaits_name(const struct node *node, const struct members_identity *identity,
+    struct members_decision *decision)
+{
+    const struct member *holder = members_by_name(&node->membership.table, identity->name);
+    if (holder == NULL || !membership_may_drop(node, holder) ||
+        memcmp(holder->store_id, identity->store_id, MEMBERS_STORE_ID) == 0)
+        return false;
+    snprintf(decision->detail, sizeof decision->detail,
+        "another node was admitted as %s; the name is free in a moment unless that node starts",
+        holder->name);
+    return true;
+}
+
 bool announce_on_join(struct node *node, const struct message *message)
 {
     struct join_question question;
     const struct members_identity *identity = &question.identity;
     if (join_question_decode(message->body, &question) != OK) return false;
-    if (!node_serves(node, META_RANGE)) {
-        uint16_t leader = membership_leader(node);
-        if (leader != 0 && leader != node->config.number)
-            wire_send(&node->host, leader, NET_CONTROL, WIRE_JOIN, 0, message->body);
-        return true;
+    uint16_t leader = membership_leader(node);
+    if (leader != 0 && leader != node->config.number) {
+        wire_send(&node->host, leader, NET_CONTROL, WIRE_JOIN, 0, message->body);
+        if (node_reaches(node, leader)) return true;
     }
-    if (members_by_number(&node->membership.table, node->config.number) == NULL) return true;
+    /* also without a leader, so that the node can tell a lost majority from a wrong address */
+    if (question.unanswered != 0) echo(node, &question);
+    if (question.unanswered != 0 || !node_serves(node, META_RANGE) ||
+        members_by_number(&node->membership.table, node->config.number) == NULL)
+        return true;
     uint16_t numbers[MEMBERS_MAX];
     struct members_alive alive = membership_alive(node, numbers);
     struct members_decision decision;
@@ -414,6 +479,9 @@ bool announce_on_join(struct node *node, const struct message *message)
             log_info("a node joins", "name=%s number=%u", identity->name, decision.number);
         return true;
     }
-    answer_join(node, identity, &decision, gathered == ERR_AGAIN);
+    bool later = gathered == ERR_AGAIN ||
+        (!decision.accepted && question.rejoin_number == 0 &&
+            awaits_name(node, identity, &decision));
+    answer_join(node, identity, &decision, later);
     return true;
 }

@@ -50,6 +50,7 @@ static bool has_copies(const struct node *node, uint16_t number)
 
 static bool is_as_expected(const struct node *node, const struct member *member)
 {
+    if (membership_may_drop(node, member)) return false;
     if (member->state == MEMBER_LEAVING) return has_copies(node, member->number);
     return membership_looks_alive(node, member->number) == (member->state != MEMBER_DOWN);
 }
@@ -86,6 +87,10 @@ static void decide_state(struct node *node, const struct member *member, struct 
     const struct members *table = &node->membership.table;
     uint64_t patience_s = node->config.replace_after_s, odd_s = odd_for_s(node, member);
     uint64_t return_s = patience_s == 0 || patience_s / 2 > RETURN_S ? RETURN_S : patience_s / 2;
+    if (membership_may_drop(node, member)) {
+        members_decide_drop(table, member->number, odd_s, decision);
+        return;
+    }
     switch (member->state) {
     case MEMBER_JOINING:
     case MEMBER_MEMBER:
@@ -134,7 +139,10 @@ static void meta_duties(struct node *node)
         decide_state(node, &node->membership.table.at[i], alive, &decision);
         if (!decision.accepted || membership_propose(node, &decision) == 0) continue;
         const struct member *changed = &decision.changed[0];
-        if (changed->state == MEMBER_REMOVED && changed->successor != 0) {
+        if (changed->dropped) {
+            log_warn("a node was admitted but has not started, so its join is undone",
+                "name=%s peer=%s", changed->name, changed->peer);
+        } else if (changed->state == MEMBER_REMOVED && changed->successor != 0) {
             log_info("a member's replacement is complete",
                 "member=%s what=\"the previous %s is removed\"", changed->name, changed->name);
         } else {

@@ -8,6 +8,7 @@
 #include "cluster/net/message.h"
 
 enum { ASK_SOON_MS = 20, ASK_EVERY_MS = 300, SEED_NUMBER = 0xff00 };
+enum { ECHO_NUMBER = SEED_NUMBER + JOIN_SEEDS_MAX }; /* another node that waits to join */
 enum { ROUND_MAX = 16 }; /* attempts after which every seed has been asked */
 
 /* ---- codec ---- */
@@ -35,7 +36,7 @@ size_t join_question_encode(uint8_t *at, const struct join_question *question)
     codec_put_u16(&out, identity->program.highest);
     codec_put_u16(&out, identity->prepared);
     codec_put_string(&out, identity->program.version, sizeof identity->program.version);
-    bool has_ip = identity->peer_ip[0] != '\0';
+    bool has_ip = identity->peer_ip[0] != '\0' || question->unanswered != 0;
     bool has_sentinel = identity->sentinel[0] != '\0' || has_ip;
     bool has_founders = question->founders != 0 || has_sentinel;
     if (identity->tls_resp[0] != '\0' || identity->tls_http[0] != '\0' || has_founders) {
@@ -45,6 +46,7 @@ size_t join_question_encode(uint8_t *at, const struct join_question *question)
     if (has_founders) codec_put_u64(&out, question->founders);
     if (has_sentinel) codec_put_string(&out, identity->sentinel, sizeof identity->sentinel);
     if (has_ip) codec_put_string(&out, identity->peer_ip, sizeof identity->peer_ip);
+    if (question->unanswered != 0) codec_put_u16(&out, question->unanswered);
     return out.size;
 }
 
@@ -67,6 +69,7 @@ static bool take_program(struct codec_reader *in, struct join_question *question
     question->founders = codec_get_u64(in);
     codec_get_string(in, sizeof identity->sentinel, identity->sentinel);
     codec_get_string(in, sizeof identity->peer_ip, identity->peer_ip);
+    question->unanswered = codec_get_u16(in);
     return true;
 }
 
@@ -122,6 +125,13 @@ size_t join_answer_encode(uint8_t *at, bool refused, const struct join_result *r
     return out.size;
 }
 
+size_t join_echo_encode(uint8_t *at, const struct join_question *question)
+{
+    struct join_result result = {.later = true};
+    memcpy(result.store_id, question->identity.store_id, sizeof result.store_id);
+    return join_answer_encode(at, true, &result);
+}
+
 enum err join_answer_decode(struct bytes bytes, bool *refused_out, struct join_result *result_out)
 {
     struct codec_reader in = {.rest = bytes};
@@ -173,7 +183,15 @@ static uint64_t founders_of(const struct join_request *request)
 static void hear_question(struct join *join, struct bytes body)
 {
     struct join_question question;
-    if (join->founders == 0 || join_question_decode(body, &question) != OK) return;
+    if (join_question_decode(body, &question) != OK) return;
+    const struct net *net = &join->io->net;
+    if (question.unanswered != 0 &&
+        net->set_peer(net->ctx, ECHO_NUMBER, question.identity.peer) == OK) {
+        uint8_t bytes[JOIN_MESSAGE_MAX];
+        struct bytes echo = bytes_of(bytes, join_echo_encode(bytes, &question));
+        message_send(net, ECHO_NUMBER, &(struct message){.type = WIRE_JOIN_REPLY, .body = echo});
+    }
+    if (join->founders == 0) return;
     const struct clock *clock = &join->io->clock;
     uint16_t count = seed_count(&join->request);
     uint64_t until_ns = clock->monotonic_ns(clock->ctx) + UINT64_C(2000000) * ASK_EVERY_MS * count;
@@ -212,6 +230,9 @@ static void on_frame(
         if (join_answer_decode(message.body, &refused, &result) != OK) continue;
         bool ours = memcmp(result.store_id, join->request.store_id, 16) == 0;
         if (!ours) continue;
+        if (!join->is_answered) join->ask_at_ns = join->attempts = 0;
+        join->is_answered = true;
+        if (result.later && result.detail[0] == '\0') continue; /* an echo */
         join->result = result;
         join->refused = refused;
         join->done = !result.later;
@@ -221,9 +242,10 @@ static void on_frame(
 
 static void on_event(void *receiver, uint16_t number, enum net_event event)
 {
-    (void)receiver;
-    (void)number;
-    (void)event;
+    struct join *join = receiver;
+    if (number < SEED_NUMBER || number >= ECHO_NUMBER) return;
+    uint64_t bit = UINT64_C(1) << (number - SEED_NUMBER);
+    join->connected = event == NET_PEER_UP ? join->connected | bit : join->connected & ~bit;
 }
 
 void join_start(struct join *join, const struct io *io, const struct join_request *request)
@@ -247,6 +269,7 @@ static void ask(struct join *join)
         .identity.weight = request->weight,
         .identity.program = request->release == NULL ? release_own : *request->release,
         .founders = join->founders,
+        .unanswered = join->is_answered ? 0 : (uint16_t)(join->attempts % UINT16_MAX + 1),
     };
     struct members_identity *identity = &question.identity;
     memcpy(identity->store_id, request->store_id, 16);
@@ -289,6 +312,7 @@ enum err join_poll(struct join *join)
     }
     for (uint16_t i = 0; i < seed_count(&join->request); i++)
         (void)net->set_peer(net->ctx, (uint16_t)(SEED_NUMBER + i), NULL);
+    (void)net->set_peer(net->ctx, ECHO_NUMBER, NULL);
     if (!join->done) return ERR_NOT_FOUND;
     return join->refused ? ERR_PERMISSION : OK;
 }

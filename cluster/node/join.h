@@ -10,6 +10,9 @@
  * number of ranges, and can make its folder. A pure little machine over the network vtable;
  * repeated requests are harmless (the store id tells who asks).
  *
+ * Answers go to the address that the node advertises. The node says in each request whether one has arrived, and the
+ * leader admits it only after that. So a wrong address changes nothing in the cluster.
+ *
  * Nodes that start together with empty folders may all be given one list, which names each of them. Nobody can let them
  * in; so the first of the list founds the cluster, when each of the others has just asked it with an empty folder and
  * the same list. Silence is never taken for an empty folder (docs/decisions, a cluster is founded on evidence). */
@@ -40,6 +43,7 @@ struct join_question {
     bool replace;
     struct members_identity identity;
     uint64_t founders; /* hash of the seeds, if the asker is blank and one of them; else 0 */
+    uint16_t unanswered; /* how often it has asked without any answer; 0: one has arrived */
 };
 struct join_result;
 size_t join_question_encode(uint8_t *at, const struct join_question *question);
@@ -48,6 +52,9 @@ enum err join_question_decode(struct bytes bytes, struct join_question *question
 size_t join_answer_encode(uint8_t *at, bool refused, const struct join_result *result);
 enum err join_answer_decode(
     struct bytes bytes, bool *refused_out, struct join_result *result_out) MUST_CHECK;
+
+/* Writes an answer that decides nothing. Its arrival shows that the node's advertised address works. */
+size_t join_echo_encode(uint8_t *at, const struct join_question *question);
 
 /* Where members can be found: enough to reach the others before the member table has come. */
 enum { JOIN_PEERS_MAX = 8 };
@@ -76,6 +83,8 @@ struct join {
     const struct io *io;
     struct join_result result;
     bool done, refused;
+    bool is_answered; /* an answer has arrived at the advertised address */
+    uint64_t connected; /* a bit for each seed that has accepted this node's connection */
     uint64_t ask_at_ns;
     uint32_t attempts;
     uint64_t put_off_ns; /* when the last answer `later` came; 0: none did */
@@ -84,6 +93,11 @@ struct join {
 };
 
 void join_start(struct join *join, const struct io *io, const struct join_request *request);
+/* Returns whether a seed receives this node's requests, but no answer arrives. */
+static inline bool join_is_unreachable(const struct join *join)
+{
+    return join->connected != 0 && !join->is_answered;
+}
 /* From a loop every 10 ms or when woken: asks again when due and takes answers. OK: joined; ERR_AGAIN: not yet;
  * ERR_PERMISSION: refused, result.detail says why; ERR_NOT_FOUND: there is no cluster yet, and this node founds it. */
 enum err join_poll(struct join *join) MUST_CHECK;

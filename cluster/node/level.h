@@ -51,6 +51,7 @@ enum {
     LEVEL_DRAIN = 8, /* members ask each other before a planned stop */
     LEVEL_MASTER = 8, /* all Sentinels name one master */
     LEVEL_MESSAGE_ORDER = 8, /* a gathered bucket's leader publishes its messages in commit order */
+    LEVEL_DROP_JOINS = 8, /* a node that is admitted and does not start is dropped */
 };
 
 /* Returns whether the cluster's continuous backup runs the program of 0.8.0, which cannot read paged strings. */

@@ -119,6 +119,9 @@ uint32_t node_replicas(const struct node *node);
 bool node_replicas_commanded(const struct node *node);
 /* The member table here is current enough to have this start of this node. */
 bool node_is_announced(const struct node *node);
+/* The cluster has dropped this node's number, because its first start took too long. The node has never had a replica,
+ * so the caller closes it, and joins again with the same data directory. */
+bool node_is_dropped(const struct node *node);
 /* Both are in the same zone; members without one are in one. False: one is not known. */
 bool node_share_zone(const struct node *node, uint16_t a, uint16_t b);
 /* Changes with every change of the placement that is known here. */

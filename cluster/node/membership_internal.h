@@ -23,6 +23,8 @@ struct members_alive membership_alive(const struct node *node, uint16_t *numbers
 uint16_t membership_leader(const struct node *node);
 /* The member shall have a replica of range 0; true of all while that is not known. */
 bool membership_informed(const struct node *node, uint16_t number);
+/* The member was admitted and has never started, so it is dropped unless it starts soon. */
+bool membership_may_drop(const struct node *node, const struct member *member);
 
 /* membership.c */
 /* The transport finds the member there from now on; NULL: nowhere. */

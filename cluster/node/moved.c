@@ -45,9 +45,10 @@ bool node_is_checking_move(const struct node *node)
 static bool is_current(const struct node *node, const struct peer *peer, struct wal_end has,
     const struct members_identity *identity, struct members_decision *decision_out)
 {
+    const struct member *member = members_by_number(&node->membership.table, peer->number);
+    if (member != NULL && member->dropped) return true; /* it is told so when it announces itself */
     if (!start_is_new(node, peer, identity, decision_out)) return false;
     /* a later start that the cluster has accepted may have been that of an older copy */
-    const struct member *member = members_by_number(&node->membership.table, peer->number);
     if (member != NULL && member->incarnation > peer->wal_end.start) return true;
     if (peer->wal_end.start > has.start || peer->wal_end.lsn <= has.lsn) return true;
     snprintf(decision_out->detail, sizeof decision_out->detail,

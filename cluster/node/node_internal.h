@@ -362,6 +362,8 @@ struct node_membership {
     uint64_t level_ns; /* when it last looked */
     /* announce.c */
     uint64_t announce_ns;
+    uint32_t unreached_s; /* how long it has been connected to members without hearing from any */
+    bool dropped; /* node_is_dropped() */
     uint16_t joiner_slot;
     bool hinted; /* the transport knows the addresses of config.hints */
     bool refused; /* the cluster does not want this process: refusal says why */

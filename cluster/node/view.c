@@ -66,6 +66,12 @@ bool membership_informed(const struct node *node, uint16_t number)
     return count == 0 || array_has_u16(node->membership.informed, count, number);
 }
 
+bool membership_may_drop(const struct node *node, const struct member *member)
+{
+    return !member->joined && (member->state == MEMBER_JOINING || member->state == MEMBER_DOWN) &&
+        node_level(node) >= LEVEL_DROP_JOINS;
+}
+
 /* A node that learns of leaders by digests keeps this one until the next, unless it cannot be reached. */
 static bool may_still_lead(const struct node *node, const struct range_report *report)
 {

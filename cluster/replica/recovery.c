@@ -3,6 +3,15 @@
 /* The start of a node's groups: from what the store says of every range, and from the log beyond it. Also the reverse:
  * what a checkpoint notes of a range, and how much of the log it leaves. */
 
+/* The only voter of the local range is this node, also if it has a new number after node_is_dropped(). */
+static enum err decode_config(const struct replica_host *host, uint16_t id, struct bytes bytes,
+    struct raft_config *config_out)
+{
+    TRY(raft_config_decode(bytes, config_out));
+    if (id == host->group_slots) config_out->voters[0] = host->config.number;
+    return OK;
+}
+
 enum err recovery_on_range(void *ctx, uint16_t range, const struct range_meta *meta)
 {
     struct replica_host *host = ctx;
@@ -22,7 +31,7 @@ enum err recovery_on_range(void *ctx, uint16_t range, const struct range_meta *m
         restore.config.voter_count = 1;
         restore.config_index = meta->index;
     } else if (meta->config_size > 0) {
-        TRY(raft_config_decode(bytes_of(meta->config, meta->config_size), &restore.config));
+        TRY(decode_config(host, range, bytes_of(meta->config, meta->config_size), &restore.config));
     }
     struct group *group = group_create(host, range, &restore);
     if (group == NULL) return ERR_NOMEM;
@@ -51,7 +60,7 @@ static enum err replay_entry(
     if (record->term < raft_term_at(raft, record->index - 1)) return OK;
     struct raft_config config;
     bool is_config = record->kind == ENTRY_CONFIG;
-    if (is_config) TRY(raft_config_decode(record->data, &config));
+    if (is_config) TRY(decode_config(host, id, record->data, &config));
     raft_restore_entry(raft, record->index, record->term, is_config ? &config : NULL);
     group_truncate(group, record->index);
     struct entry *entry = entry_copy(record->index, record->term, record->kind, record->data);

@@ -292,6 +292,12 @@ value may stand in quotes.
 *--advertise-http* HOST:PORT, DURAMEN_ADVERTISE_HTTP
 	address that HTTP clients and the dashboard's links are sent to, if it is not http
 
+*--advertise-tls-resp* HOST:PORT, DURAMEN_ADVERTISE_TLS_RESP
+	address that Redis clients with TLS are sent to, if it is not tls-listen
+
+*--advertise-tls-http* HOST:PORT, DURAMEN_ADVERTISE_TLS_HTTP
+	address that HTTPS clients are sent to, if it is not tls-http
+
 *--advertise-sentinel* HOST:PORT, DURAMEN_ADVERTISE_SENTINEL
 	address at which clients are told to reach this Sentinel, if it is not sentinel-listen
 

@@ -44,7 +44,7 @@ struct server_config {
     bool require_tls;
     char *peer;
     char *advertise_peer, *advertise_resp, *advertise_http; /* "host:port"; NULL: as it is bound */
-    char *advertise_sentinel;
+    char *advertise_tls_resp, *advertise_tls_http, *advertise_sentinel;
     char *join;
     char *name;
     char *zone;
@@ -247,6 +247,7 @@ struct saves {
 struct shutdown {
     bool leaving; /* the cluster has removed this member */
     bool deletes_data; /* it leaves for a scale-down, and may come back as a new member */
+    bool joins_again; /* node_is_dropped(): the process goes on afterwards */
     uint64_t hand_over_by_ns; /* the node transfers its leaderships until then */
     uint64_t handed_over_ns; /* since when it leads nothing */
     bool stopping; /* it accepts no connection, and closes those that have all their replies */

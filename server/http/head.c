@@ -181,7 +181,9 @@ static bool is_own_name(struct request *request, struct bytes name)
     /* where HTTP listens on all addresses, clients are directed to this name */
     if (is_host_of(server->config.peer, name) || is_host_of(server->config.advertise_peer, name))
         return true;
-    if (is_host_of(server->config.advertise_http, name)) return true;
+    if (is_host_of(server->config.advertise_http, name) ||
+        is_host_of(server->config.advertise_tls_http, name))
+        return true;
     const char *allowed = server->config.allowed_hosts;
     if (allowed != NULL && http_list_has(bytes_of_text(allowed), name)) return true;
     char text[64];

@@ -73,6 +73,10 @@ static void info_server(struct buffer *out, struct server *server, const struct 
         FIELD("advertised_resp", "%s", server->config.advertise_resp);
     if (server->config.advertise_http != NULL)
         FIELD("advertised_http", "%s", server->config.advertise_http);
+    if (server->config.advertise_tls_resp != NULL)
+        FIELD("advertised_tls_resp", "%s", server->config.advertise_tls_resp);
+    if (server->config.advertise_tls_http != NULL)
+        FIELD("advertised_tls_http", "%s", server->config.advertise_tls_http);
     FIELD("node_name", "%s", node_name(server->node));
     FIELD("cluster_id", "%s", node_cluster_id(server->node));
     FIELD("server_time_usec", "%llu", U(node_now_ms(server->node)) * 1000);

@@ -57,7 +57,8 @@ void endpoint_of_self(
 {
     const char *address = endpoint_address(session, self);
     const struct server_config *config = &session->server->config;
-    bool advertises = config->advertise_resp != NULL || config->advertise_peer != NULL;
+    bool advertises = config->advertise_resp != NULL || config->advertise_peer != NULL ||
+        (config->advertise_tls_resp != NULL && loop_is_encrypted(&session->conn.stream));
     if (advertises && endpoint_find(session, address, self->peer, out)) return;
     struct endpoint own, local;
     bool has_port = endpoint_split(address, &own);

@@ -406,6 +406,40 @@ Test(members, a_full_table_takes_nobody_but_in_the_place_of_a_removed_one)
     refused(&table, "was removed");
 }
 
+Test(members, a_node_that_does_not_start_is_dropped_and_gets_more_time_next_time)
+{
+    struct table table;
+    found(&table, 3);
+    cr_assert(!members_decide_drop(&table.members, 3, 1000, &table.decision), "it has started");
+    for (uint16_t number = 4, wait_s = 10; number < 7; number++, wait_s *= 2) {
+        cr_assert(join(&table, "d", 4, false, nobody));
+        cr_assert_eq(table.decision.number, number);
+        commit(&table);
+        cr_assert(!members_decide_drop(&table.members, number, wait_s - 1u, &table.decision));
+        cr_assert(members_decide_drop(&table.members, number, wait_s, &table.decision));
+        commit(&table);
+        cr_assert(members_by_number(&table.members, number)->dropped);
+        cr_assert_eq(members_present(&table.members), 3);
+        cr_assert(!restart(&table, number, 4, 1));
+    }
+}
+
+Test(members, a_member_gets_its_name_back_when_its_successors_do_not_start)
+{
+    struct table table;
+    found(&table, 3);
+    for (uint16_t store = 4; store <= 5; store++) {
+        cr_assert(join(&table, "b", store, true, ALIVE(1, 3)));
+        commit(&table);
+    }
+    cr_assert(members_decide_drop(&table.members, 5, 10, &table.decision));
+    commit(&table);
+    cr_assert_eq(members_by_name(&table.members, "b")->number, 2);
+    cr_assert_eq(state_of(&table, 2), MEMBER_MEMBER);
+    cr_assert(restart(&table, 2, 2, 2), "it may return");
+    cr_assert(join(&table, "b", 6, false, ALIVE(1, 3)), "and until then it is replaceable");
+}
+
 /* ---- coming back ---- */
 
 Test(members, an_older_copy_of_a_folder_is_refused)

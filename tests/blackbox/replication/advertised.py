@@ -6,6 +6,7 @@ import json
 import os
 import select
 import socket
+import ssl
 import sys
 import threading
 
@@ -24,10 +25,10 @@ FLAGS = {"resp": "--listen", "http": "--http", "peer": "--peer"}
 class Forwarder(contextlib.AbstractContextManager["Forwarder"]):
     """Forwards a port of OUTSIDE to one of 127.0.0.1, as NAT does, and counts the bytes."""
 
-    def __init__(self, port: int = 0, target: int = 0) -> None:
-        self.listener = socket.create_server((OUTSIDE, port))
+    def __init__(self, port: int = 0, target: int = 0, host: str = OUTSIDE) -> None:
+        self.listener = socket.create_server((host, port))
         self.port: int = self.listener.getsockname()[1]
-        self.address = f"{OUTSIDE}:{self.port}"
+        self.address = f"{host}:{self.port}"
         self.target = target or free_port()
         self.carried = 0
         threading.Thread(target=self.accept, daemon=True).start()
@@ -156,6 +157,34 @@ def test_a_tls_port_gets_the_advertised_host() -> None:
         check(advertised(node, "tls_resp") == f"db.example:{tls_port(node)}")
     with Node(args=[*pki.serve(), "--listen", "off", "--advertise-resp", "db.example:1"]) as node:
         check(advertised(node, "tls_resp") == "db.example:1")
+
+
+def test_tls_ports_are_advertised_apart_from_the_plain_ones() -> None:
+    pki = Pki()
+    with Node(args=[*pki.serve(), "--sentinel-listen", "127.0.0.1:0", "--advertise-http", "plain.example:3",
+                    "--advertise-tls-resp", "db.example:1", "--advertise-tls-http", "web.example:2"]) as node:
+        check([advertised(node, field) for field in ("resp", "http", "tls_resp", "tls_http")]
+              == [node.ready["resp"], "plain.example:3", "db.example:1", "web.example:2"])
+        check(node.http("GET", "/status", headers={"Host": "web.example:2"})[0] == 200)
+        context = ssl.create_default_context(cafile=pki.ca)
+        sentinel_port = int(node.ready["sentinel"].rsplit(":", 1)[1])
+        for port in (tls_port(node), sentinel_port):
+            client = Client(port)
+            client.socket = context.wrap_socket(client.socket, server_hostname="localhost")
+            check(client.must("SENTINEL", "get-master-addr-by-name", "mymaster") == [b"db.example", b"1"])
+        plain = node.client().must("SENTINEL", "get-master-addr-by-name", "mymaster")
+        check(plain == [b"127.0.0.1", b"%d" % node.resp_port], plain)
+
+
+def test_the_command_line_finds_the_other_published_tls_port() -> None:
+    pki = Pki()
+    with Forwarder(host="127.0.0.1") as resp, Forwarder(host="127.0.0.1") as http, Node(args=[
+            *pki.serve(), "--tls-listen", resp.target, "--tls-http", http.target, "--requirepass", "secret",
+            "--advertise-tls-resp", resp.address, "--advertise-tls-http", http.address]):
+        for address in (resp.address, http.address):
+            for command in (["member", "list"], ["cli", "PING"]):
+                done = run(*command, "--node", address, "--tls", "--ca", pki.ca, env={"DURAMEN_PASSWORD": "secret"})
+                check(done.code == 0, address, done)
 
 
 def test_an_address_that_nobody_can_connect_to_is_refused() -> None:

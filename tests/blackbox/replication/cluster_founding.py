@@ -9,6 +9,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, ClusterNode, NodeExited, check, eventually, main  # noqa: E402
+from lib import labels  # noqa: E402
 
 SMALL = ["--memory", "16MiB", "--log-bytes", "256MiB", "--ranges", "2"]
 SOON = ["--join-timeout", "1s"]
@@ -63,15 +64,27 @@ def test_lists_that_differ_found_nothing():
             check(said is not None and "within 1 second" in said, said)
 
 
+def fewest_voters(node):
+    return min(sum(each["role"] == "voter" for each in group["replicas"]) for group in node.status()["ranges"])
+
+
 def test_two_of_three_listed_voters_elect_a_leader():
     """The promotion of a new voter takes a moment, in which the founder is still needed for every majority."""
     with Cluster(3, ranges=64, settle=False) as cluster:
-        def voters(node):
-            return min(sum(each["role"] == "voter" for each in group["replicas"]) for group in node.status()["ranges"])
-
-        eventually(lambda: all(voters(node) == 3 for node in cluster))
+        eventually(lambda: all(fewest_voters(node) == 3 for node in cluster))
         cluster[0].kill9()
         eventually(lambda: all(group["leader"] in ("n2", "n3") for group in cluster[1].status()["ranges"]), 10)
+
+
+@labels("long")
+def test_a_listed_majority_elects_a_leader_whoever_dies_after_the_joins():
+    for count, victims in (3, [1]), (3, [2]), (5, [0]), (5, [4]), (5, [0, 1]):
+        with Cluster(count, ranges=64, args=["--replicas", count], settle=False) as cluster:
+            eventually(lambda: all(fewest_voters(node) == count for node in cluster))
+            for victim in victims:
+                cluster[victim].kill9()
+            alive = [node.name for node in cluster.running()]
+            eventually(lambda: all(group["leader"] in alive for group in cluster.running()[0].status()["ranges"]), 10)
 
 
 main()
