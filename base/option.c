@@ -106,20 +106,25 @@ static bool letters_valid(struct bytes text)
     return text.size > 0;
 }
 
-enum { HOST_NAME_SIZE_MAX = 253 }; /* as in DNS */
+enum {
+    HOST_NAME_SIZE_MAX = 253, /* as in DNS */
+    ADDRESS_LIMIT = 80, /* as in the record of a member */
+};
 
 static bool host_valid(struct bytes text)
 {
     return text.size <= 63 && letters_valid(text);
 }
 
-enum err option_address(struct bytes typed, char *target, size_t capacity)
+/* The typed address must have fewer than `limit` characters. */
+static enum err parse_address(struct bytes typed, size_t limit, char *target, size_t capacity)
 {
-    char text[80], inner[80];
+    char text[OPTION_LONG_ADDRESS_SIZE], inner[sizeof text];
+    ASSERT(limit <= sizeof text);
     struct in6_addr address;
     uint64_t port;
     typed = text_trim(typed);
-    if (typed.size >= sizeof text) return ERR_INVALID;
+    if (typed.size >= limit) return ERR_INVALID;
     snprintf(text, sizeof text, "%.*s", (int)typed.size, (const char *)typed.at);
     const char *colon = strrchr(text, ':');
     bool off = strcmp(text, "off") == 0;
@@ -133,6 +138,11 @@ enum err option_address(struct bytes typed, char *target, size_t capacity)
     }
     int size = snprintf(target, capacity, "%s%s", colon != NULL || off ? "" : "127.0.0.1:", text);
     return size > 0 && (size_t)size < capacity ? OK : ERR_INVALID;
+}
+
+enum err option_address(struct bytes typed, char *target, size_t capacity)
+{
+    return parse_address(typed, ADDRESS_LIMIT, target, capacity);
 }
 
 /* For a result of option_address(). A name is not looked up: only the other side may know it. */
@@ -256,7 +266,8 @@ bool option_parse(const struct option_spec *spec, const char *text, struct optio
             advise(value, "write HOST:PORT, a port alone, [::1]:PORT or off");
     case OPTION_DESTINATION:
         return (strchr(text, ':') != NULL &&
-                   option_address(bytes_of_text(text), value->text, sizeof value->text) == OK &&
+                   parse_address(bytes_of_text(text), spec->most != 0 ? spec->most : ADDRESS_LIMIT,
+                       value->text, sizeof value->text) == OK &&
                    is_destination(value->text)) ||
             advise(value, "write the HOST:PORT that others connect to, not 0.0.0.0 or port 0");
     case OPTION_ADDRESSES:

@@ -15,7 +15,7 @@ enum option_kind {
     OPTION_NAME, /* a letter or digit, then letters, digits, '_', '.', '-' */
     OPTION_HOSTS, /* host names, separated by commas */
     OPTION_ADDRESS, /* "host:port" or "off" */
-    OPTION_DESTINATION, /* "host:port" that can be connected to */
+    OPTION_DESTINATION, /* "host:port" that can be connected to; `most` may be OPTION_LONG_ADDRESS_SIZE */
     OPTION_ADDRESSES, /* separated by commas, never "off" */
     OPTION_LETTERS, /* any of those in `words` */
     OPTION_MODE, /* file permissions in octal */
@@ -60,7 +60,7 @@ struct option_spec {
 
 #define OPTION_FIELD(type, member) .offset = offsetof(type, member), sizeof(((type *)0)->member)
 
-enum { OPTION_TEXT_MAX = 4095, OPTION_ADDRESS_SIZE = 96 };
+enum { OPTION_TEXT_MAX = 4095, OPTION_ADDRESS_SIZE = 96, OPTION_LONG_ADDRESS_SIZE = 176 };
 
 struct option_value {
     char text[OPTION_TEXT_MAX + 1]; /* addresses in their full form */

@@ -99,10 +99,26 @@ static int open_net(struct server *server, struct net_nng_config net_config)
     return address_refuse_unbound(server, "peer", text, err == ERR_BUSY ? NULL : why);
 }
 
+/* Returns what advertise-resp appends to the host of advertise-peer, such as ".shop.svc.cluster.local"; or nothing. */
+static struct bytes domain_of(const struct server_config *config)
+{
+    const char *peer = config->advertise_peer, *resp = config->advertise_resp;
+    size_t size = peer == NULL ? 0 : (size_t)(strrchr(peer, ':') - peer);
+    if (peer == NULL || resp == NULL || strncmp(peer, resp, size) != 0 || resp[size] != '.')
+        return bytes_of("", 0);
+    return bytes_of(resp + size, (size_t)(strrchr(resp, ':') - resp) - size);
+}
+
 int peer_check(const struct server_config *config, bool has_password)
 {
     const char *text = config->peer;
     bool loopback, wildcard;
+    if (config->advertise_resp != NULL && strlen(config->advertise_resp) >= MEMBERS_ADDRESS_MAX &&
+        domain_of(config).size == 0)
+        return SERVER_FAIL(EXIT_USAGE,
+            "--advertise-resp may have over %d characters only if its host is that of "
+            "--advertise-peer followed by a domain",
+            MEMBERS_ADDRESS_MAX - 1);
     if (address_is_off(text)) {
         if (config->join == NULL) return 0;
         return SERVER_FAIL(EXIT_USAGE,
@@ -172,8 +188,8 @@ void peer_close(struct server *server)
 }
 
 /* `served` with the host name of `setting` in place of its IP address, if a member's record has `room` for that. */
-static void announce(const struct server *server, const char *setting, const char *served,
-    size_t room, char out[MEMBERS_ADDRESS_MAX])
+static void announce(struct server *server, const char *setting, const char *served, size_t room,
+    char out[MEMBERS_ADDRESS_MAX])
 {
     const char *port = strrchr(served, ':');
     snprintf(out, MEMBERS_ADDRESS_MAX, "%s", served);
@@ -184,6 +200,10 @@ static void announce(const struct server *server, const char *setting, const cha
     } else if (strncmp(setting, peer_addresses(server)->peer, size + 1) == 0) {
         /* this stands for the host of the peer address, which has more room */
         snprintf(out, MEMBERS_ADDRESS_MAX, "0.0.0.0%s", port);
+    } else if (setting == server->config.advertise_resp && domain_of(&server->config).size > 0) {
+        /* likewise, and this node adds the domain to the peer hosts of all such members */
+        snprintf(out, MEMBERS_ADDRESS_MAX, "0.0.0.0%s", port);
+        text_copy(server->client_domain, sizeof server->client_domain, domain_of(&server->config));
     } else {
         log_warn("this address is too long, so clients are told its IP address; use a shorter host "
                  "name, or that of --peer",
@@ -198,8 +218,8 @@ static bool is_certified(const struct server_tls *tls, const char *address)
 }
 
 /* The IP address stays if the certificate is for that and not for the name. */
-static void announce_tls(const struct server *server, const char *setting,
-    const struct tls_port *port, char out[MEMBERS_ADDRESS_MAX])
+static void announce_tls(struct server *server, const char *setting, const struct tls_port *port,
+    char out[MEMBERS_ADDRESS_MAX])
 {
     if (port == NULL || port->fd < 0) return;
     bool by_ip = is_certified(server->tls, port->text) && !is_certified(server->tls, setting);
@@ -208,13 +228,13 @@ static void announce_tls(const struct server *server, const char *setting,
 
 /* Puts the advertise-* settings in place of a protocol's addresses. Without `tls`, a TLS port beside a plain one gets
  * the host of `plain` and keeps its number. */
-static void advertise(const struct server *server, const char *plain, const char *tls,
+static void advertise(struct server *server, const char *plain, const char *tls,
     const struct tls_port *port, char plain_out[MEMBERS_ADDRESS_MAX],
     char tls_out[MEMBERS_ADDRESS_MAX])
 {
     const char *setting = tls != NULL ? tls : plain;
     bool has_plain = !address_is_off(plain_out);
-    if (has_plain && plain != NULL) snprintf(plain_out, MEMBERS_ADDRESS_MAX, "%s", plain);
+    if (has_plain && plain != NULL) announce(server, plain, plain, MEMBERS_ADDRESS_MAX, plain_out);
     if (setting == NULL || port == NULL || port->fd < 0) return;
     bool keeps_number = tls == NULL && has_plain && !port->shared;
     const char *number = strrchr(keeps_number ? port->text : setting, ':');
@@ -229,7 +249,7 @@ static void advertise(const struct server *server, const char *plain, const char
 }
 
 /* Without an advertised address of its own, the Sentinel port keeps its number on the advertised host of RESP. */
-static void name_sentinel(const struct server *server, char out[MEMBERS_ADDRESS_MAX])
+static void name_sentinel(struct server *server, char out[MEMBERS_ADDRESS_MAX])
 {
     const struct server_config *config = &server->config;
     bool has_tls = config->advertise_tls_resp != NULL && !address_is_off(config->tls_listen);

@@ -56,7 +56,7 @@ struct watched_key {
     struct watched_key *next;
 };
 
-enum { CLIENT_PLACE_MAX = 128 };
+enum { CLIENT_PLACE_MAX = 192 };
 
 /* What operations ask of a client's door. */
 struct op_door {

@@ -55,7 +55,8 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
         "address that other nodes connect to, if it is not peer: behind NAT, or with peer on "
         "0.0.0.0"},
     {"advertise-resp", "HOST:PORT", OPTION_DESTINATION, FIELD(server.advertise_resp), "",
-        "address that Sentinel and Redis Cluster clients are sent to, if it is not listen"},
+        "address that Sentinel and Redis Cluster clients are sent to, if it is not listen",
+        .most = OPTION_LONG_ADDRESS_SIZE},
     {"advertise-http", "HOST:PORT", OPTION_DESTINATION, FIELD(server.advertise_http), "",
         "address that HTTP clients and the dashboard's links are sent to, if it is not http"},
     {"advertise-tls-resp", "HOST:PORT", OPTION_DESTINATION, FIELD(server.advertise_tls_resp), "",

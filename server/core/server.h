@@ -7,6 +7,7 @@
 #include "base/histogram.h"
 #include "base/limit.h"
 #include "base/list.h"
+#include "base/option.h"
 #include "cluster/node/client_pool.h"
 #include "exec/dispatch/op.h"
 #include "resp/resp.h"
@@ -370,6 +371,8 @@ struct server {
     struct limit_hits {
         uint64_t count, last_ns;
     } limit_hits[LIMITS]; /* server/observe/limit_hits.h */
+    /* The domain of an advertise-resp that is too long for a member's record; or "". */
+    char client_domain[OPTION_LONG_ADDRESS_SIZE];
     struct shutdown shutdown;
     struct drain *drain; /* NULL until the first `duramen drain` */
     uint64_t peers_hash; /* of what the folder's file `peers` has */

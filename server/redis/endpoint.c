@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/text.h"
+
 bool endpoint_split(const char *address, struct endpoint *out)
 {
     const char *colon = strrchr(address, ':');
@@ -19,7 +21,7 @@ bool endpoint_split(const char *address, struct endpoint *out)
 
 static bool is_certified(const struct session *session, const char *host)
 {
-    return host != NULL && strlen(host) < MEMBERS_ADDRESS_MAX &&
+    return host != NULL && strlen(host) < OPTION_LONG_ADDRESS_SIZE &&
         loop_has_name(&session->conn.stream, bytes_of_text(host));
 }
 
@@ -98,6 +100,21 @@ bool endpoint_reaches_others(const struct session *session, const struct node_me
     return strstr(peer_ips, word) != NULL;
 }
 
+/* A certificate from before the domain was advertised has only the short names. */
+static void add_domain(const struct session *session, struct endpoint *endpoint)
+{
+    const struct server *server = session->server;
+    struct endpoint own_short, own_full;
+    if (server->client_domain[0] == '\0' ||
+        !endpoint_split(server->config.advertise_peer, &own_short) ||
+        !endpoint_split(server->config.advertise_resp, &own_full))
+        return;
+    if (loop_is_encrypted(&session->conn.stream) && !is_certified(session, own_full.host) &&
+        is_certified(session, own_short.host))
+        return;
+    text_append(endpoint->host, sizeof endpoint->host, "%s", server->client_domain);
+}
+
 bool endpoint_find(
     const struct session *session, const char *resp, const char *peer, struct endpoint *out)
 {
@@ -109,6 +126,7 @@ bool endpoint_find(
     bool local = is_here || !endpoint_split(peer, &other) || is_loopback(other.host);
     if (local && !find_arrival(session, "", &other)) return false;
     memcpy(out->host, other.host, sizeof out->host);
+    if (!local) add_domain(session, out);
     return true;
 }
 

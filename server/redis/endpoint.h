@@ -1,6 +1,7 @@
 #ifndef SERVER_REDIS_ENDPOINT_H
 #define SERVER_REDIS_ENDPOINT_H
 
+#include "base/option.h"
 #include "cluster/map/members.h"
 #include "cluster/node/membership.h"
 #include "server/redis/session.h"
@@ -10,7 +11,7 @@
 enum { NODE_ID_SIZE = 40 };
 
 struct endpoint {
-    char host[MEMBERS_ADDRESS_MAX]; /* IPv6 without brackets, as in Redis */
+    char host[OPTION_LONG_ADDRESS_SIZE]; /* IPv6 without brackets, as in Redis */
     unsigned port;
 };
 
@@ -24,8 +25,8 @@ static inline const char *endpoint_address(
 }
 
 /* Finds where the client can reach a member with these addresses. False: the member takes no RESP clients. A wildcard
- * host is replaced by the member's peer host or, if that is loopback, by the host at which the client has reached this
- * node. */
+ * host is replaced by the member's peer host with server->client_domain or, if that host is loopback, by the one at
+ * which the client has reached this node. */
 bool endpoint_find(
     const struct session *session, const char *resp, const char *peer, struct endpoint *out);
 /* Finds this node's address as a Sentinel: the host name that it listens on, or else the address at which the client

@@ -7,6 +7,8 @@ import base64
 import filecmp
 import json
 import os
+import re
+import shutil
 import ssl
 import sys
 import urllib.request
@@ -19,15 +21,23 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import private  # noqa: E402
 from containers import NAMESPACE, Kubernetes, possible, read  # noqa: E402
 from control_plane import CHART, api_server, call, need, render  # noqa: E402
-from lib import SOURCE, Client, check, eventually, labels, main, skip, temp_folder  # noqa: E402
+from lib import SOURCE, Client, Node, check, eventually, labels, main, skip, temp_folder  # noqa: E402
 from pki import cert  # noqa: E402
 
 TEST_LABELS = ["long"]
 
 PACKAGING = os.path.join(SOURCE, "packaging")
+FULL_DOMAIN = f"duramen-nodes.{NAMESPACE}.svc.cluster.local"  # too long for a peer address
 EVERYTHING = ("replicaCount=5,storage.size=1Ti,storage.className=fast,resources.limits.memory=8Gi,antiAffinity=preferred,"
               "tls.existingSecret=certificate,backup.mode=continuous,backup.s3.url=s3://bucket/prefix,backup.s3.existingSecret=s3,"
-              "monitoring.enabled=true,monitoring.labels.release=prometheus,settings.replicas=5,nodeSelector.disk=ssd")
+              "monitoring.enabled=true,monitoring.labels.release=prometheus,settings.replicas=5,nodeSelector.disk=ssd,"
+              "serviceAccount.annotations.role=s3,podAnnotations.scrape=true,podLabels.team=1,commonLabels.cost=shop,"
+              "workloadAnnotations.a=b,priorityClassName=high,service.type=LoadBalancer,service.port=6379,service.nodePort=30079,"
+              "networkPolicy.ingress[0].from[0].namespaceSelector.matchLabels.team=shop,networkPolicy.egress[0].ports[0].port=9000,"
+              "env.DURAMEN_LOG_FORMAT=json,env.POD_IP.valueFrom.fieldRef.fieldPath=status.podIP,extraVolumes[0].name=aws,"
+              "extraVolumes[0].configMap.name=aws,extraVolumeMounts[0].name=aws,extraVolumeMounts[0].mountPath=/aws,"
+              "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0].key=db,"
+              "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0].operator=Exists")
 
 
 def test_the_generated_files_are_current() -> None:
@@ -43,6 +53,44 @@ def test_wrong_values_are_refused() -> None:
     need("helm")
     for values in ("replicaCount=0", "replicas=5", "backup.mode=hourly", "backup.s3.url=bucket", "storage.size=much"):
         check("schema" in call("helm", "template", "duramen", CHART, "--set", values, code=1), values)
+
+
+def pods_of(objects: list[Any]) -> dict[str, Any]:
+    specs = {each["kind"]: each["spec"].get("jobTemplate", each)["spec"] for each in objects if "spec" in each}
+    return {kind: spec["template"] for kind, spec in specs.items() if "template" in spec}
+
+
+def test_the_values_of_a_platform_team_reach_the_objects() -> None:
+    need("helm")
+    objects = render(EVERYTHING)
+    check(all(each["metadata"]["labels"]["cost"] == "shop" for each in objects))
+    for pod in pods_of(objects).values():
+        spec, main = pod["spec"], pod["spec"]["containers"][0]
+        check(pod["metadata"]["annotations"] == {"scrape": "true"} and pod["metadata"]["labels"]["team"] == "1", pod)
+        check((spec["serviceAccountName"], spec["priorityClassName"]) == ("duramen", "high") and "nodeAffinity" in spec["affinity"], pod)
+        check({"name": "DURAMEN_LOG_FORMAT", "value": "json"} in main["env"] and {"name": "aws", "mountPath": "/aws"} in main["volumeMounts"])
+    check("podAntiAffinity" in pods_of(objects)["StatefulSet"]["spec"]["affinity"])
+    (service,) = (each["spec"] for each in objects if each["kind"] == "Service" and each["metadata"]["name"] == "duramen")
+    check(service["type"] == "LoadBalancer" and service["ports"][0] == {"name": "resp", "port": 6379, "targetPort": 7379, "nodePort": 30079})
+    (policy,) = (each["spec"] for each in objects if each["kind"] == "NetworkPolicy")
+    check(policy["ingress"][0] == {"from": [{"podSelector": {"matchLabels": {"app.kubernetes.io/name": "duramen"}}}]}, policy)
+
+    pods = pods_of(render("podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null"))
+    check(all(set(pod["spec"]["securityContext"]) == {"runAsNonRoot", "fsGroupChangePolicy", "seccompProfile"} for pod in pods.values()))
+    check("serviceAccountName" not in pods["CronJob"]["spec"], "backups keep the role of the account `default`")
+
+
+def test_the_chart_is_a_dependency() -> None:
+    need("helm")
+    parent = Path(temp_folder())
+    shutil.copytree(CHART, parent / "charts" / "duramen")
+    dependency = {"name": "duramen", "version": ">=0.0.0", "condition": "duramen.enabled"}
+    (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}))
+    values = {"enabled": True, "image": {"tag": 20270104}, "podSecurityContext": {"runAsUser": None}}
+    (parent / "values.yaml").write_text(json.dumps({"duramen": values, "global": {"imageRegistry": "mirror.example"}}))
+    spec = pods_of(render("duramen.replicaCount=3", "shop", chart=str(parent)))["StatefulSet"]["spec"]
+    check(spec["containers"][0]["image"] == "mirror.example/duramen:20270104" and "runAsUser" not in spec["securityContext"], spec)
+    check(render("duramen.enabled=false", "shop", chart=str(parent)) == [])
 
 
 def test_a_new_password_restarts_the_nodes_and_the_backup() -> None:
@@ -88,19 +136,25 @@ def test_addresses_fit_with_the_longest_names() -> None:
     (nodes,) = (each for each in render("replicaCount=99", "r" * 53, "n" * 63) if each["kind"] == "StatefulSet")
     env = {each["name"]: each.get("value") for each in nodes["spec"]["template"]["spec"]["containers"][0]["env"]}
     check(len(f"{nodes['metadata']['name']}-98.{env['NODES']}:7381") <= 79 and "$" not in env["NODES"], env)
+    variables = {"DURAMEN_NAME": nodes["metadata"]["name"] + "-98", "NAMESPACE": "n" * 63, "NODES": env["NODES"]}
+    settings = {name: re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], env[name])
+                for name in ("DURAMEN_ADVERTISE_PEER", "DURAMEN_ADVERTISE_RESP", "DURAMEN_ALLOWED_HOSTS")}
+    with Node(env=settings) as node:
+        host = node.client().must("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[0].decode()
+        check(host == settings["DURAMEN_ADVERTISE_RESP"].removesuffix(":7379") and host.endswith("n" * 63 + ".svc.cluster.local"), host)
 
 
-@labels("cluster")
-def test_the_pods_run_with_tls_and_a_continuous_backup() -> None:
+def run_with_tls(domain: str, certified: list[str], values: str = "") -> None:
+    """Sentinels must name the pods within this domain. `certified`: the certificate's names, with POD for each pod."""
     need("helm")
     if not possible():
         return
-    values = "auth.existingSecret=duramen,tls.existingSecret=tls,backup.mode=continuous,"
+    values += "auth.existingSecret=duramen,tls.existingSecret=tls,backup.mode=continuous,"
     values += "settings.ranges=4,settings.slowlog-us=20000000,settings.replace-after=false,settings.allowed-hosts=db.example"
     with Kubernetes(render(values)) as deployment:
-        names = [f"duramen-{i}.duramen-nodes" for i in range(3)]  # the namespace is too long for the full names
+        names = [f"duramen-{i}.{domain}" for i in range(3)]
         folder = Path(temp_folder())
-        cert(str(folder), "--host", ",".join(["duramen", *names]))
+        cert(str(folder), "--host", ",".join({name.replace("POD", f"duramen-{i}") for name in certified for i in range(3)}))
         deployment.secrets["tls"] = {"tls.crt": (folder / "server.crt").read_text(), "tls.key": (folder / "server.key").read_text(),
                                      "ca.crt": (folder / "ca.crt").read_text()}
         nodes = [deployment.node(i).start() for i in range(3)]
@@ -108,6 +162,8 @@ def test_the_pods_run_with_tls_and_a_continuous_backup() -> None:
         status = nodes[0].exec("duramen", "status", "--wait=100s")
         check(status.out.startswith("OK - all 3"), status)
         check(nodes[1].exec("duramen", "set", "k", "v").code == 0 and nodes[2].exec("duramen", "get", "k").out == "v\n")
+        check(nodes[0].exec(*deployment.main["lifecycle"]["preStop"]["exec"]["command"]).code == 0)
+        check(not any("is unknown;" in node.log() or "too long" in node.log() for node in nodes), nodes[0].log())
 
         probe = deployment.main["readinessProbe"]["httpGet"]
         unverified = ssl._create_unverified_context()  # as a kubelet's
@@ -117,7 +173,7 @@ def test_the_pods_run_with_tls_and_a_continuous_backup() -> None:
         for node, name in zip(nodes, names):
             with Client(26379, host=node.address) as sentinel:
                 verified = ssl.create_default_context(cafile=str(folder / "ca.crt"))
-                sentinel.socket = verified.wrap_socket(sentinel.socket, server_hostname=name)
+                sentinel.socket = verified.wrap_socket(sentinel.socket, server_hostname=name if "POD" in certified[-1] else certified[0])
                 sentinel.must("AUTH", deployment.password)
                 host, port = sentinel.must("SENTINEL", "get-master-addr-by-name", "mymaster")
                 check(host.decode() in names and port == b"7379", host, port)
@@ -128,6 +184,21 @@ def test_the_pods_run_with_tls_and_a_continuous_backup() -> None:
         backup = deployment.pod("backup", deployment.objects["Deployment", "duramen-backup"]["template"]["spec"]).start()
         eventually(lambda: "backup_restorable_age_ms" in nodes[0].exec("duramen", "status", "--json").out or not backup.runs())
         check(backup.runs(), backup.log())
+
+
+@labels("cluster")
+def test_the_pods_run_with_tls_and_a_continuous_backup() -> None:
+    run_with_tls(FULL_DOMAIN, ["duramen", "POD.duramen-nodes", "POD." + FULL_DOMAIN])
+
+
+@labels("cluster")
+def test_a_certificate_for_the_short_names_of_the_previous_release() -> None:
+    run_with_tls("duramen-nodes", ["duramen", "POD.duramen-nodes"])
+
+
+@labels("cluster")
+def test_a_certificate_with_only_a_public_name() -> None:
+    run_with_tls(FULL_DOMAIN, ["db.example.com"], "tls.serverName=db.example.com,")
 
 
 def operator_resource(kind: str) -> str:
