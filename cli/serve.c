@@ -195,7 +195,8 @@ static void learn_zone(struct config *config)
         (void)!config_set(config, config_find("zone"), CONFIG_ENVIRONMENT, "Kubernetes", zone);
         return;
     }
-    cli_complain("this pod's zone is unknown, so that of the last start stays: %s", why);
+    cli_complain(
+        "Kubernetes does not tell this pod's zone, so that of the last start stays: %s", why);
     last_start_recall_zone(config);
 }
 

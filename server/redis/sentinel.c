@@ -34,7 +34,9 @@ bool sentinel_instance(const struct session *session, const struct sentinel_view
         : endpoint_address(session, member);
     out->number = member->number;
     out->is_reached = node_reaches(session->server->node, member->number);
-    const char *peer = endpoint_sentinel_peer(session, view->self, member);
+    /* clients keep the Sentinels that they discover, and a name outlives a container's IP address */
+    const char *peer =
+        as_sentinel ? member->peer : endpoint_sentinel_peer(session, view->self, member);
     return endpoint_find(session, address, peer, &out->endpoint);
 }
 

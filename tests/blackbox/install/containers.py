@@ -105,8 +105,9 @@ class Deployment(contextlib.ExitStack):
             others = {(each[3].decode(), each[5]) for each in client.must("SENTINEL", "SENTINELS", "mymaster")}
             check(others == {(other.names[0], b"26379") for other in self.nodes if other is not node}, others)
             host, port = client.must("SENTINEL", "get-master-addr-by-name", "mymaster")
-        check(port == b"7379" and any(host.decode() == other.names[0] for other in self.nodes), host, port)
-        return next(other for other in self.nodes if host.decode() == other.names[0])
+        named = {other.address if isinstance(self, Compose) else other.names[0]: other for other in self.nodes}
+        check(port == b"7379" and host.decode() in named, host, port)
+        return named[host.decode()]
 
     def lose_volume(self, node):
         folder = next(source for source, path, _ in node.mounts if path == self.image.volume)
