@@ -26,4 +26,4 @@ file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT
   ${PROJECT_SOURCE_DIR}/web/*.css ${PROJECT_SOURCE_DIR}/web/*.svg)
 set_property(SOURCE ../web/assets.c PROPERTY OBJECT_DEPENDS "${web_files}")
 set_property(SOURCE ../web/assets.c PROPERTY COMPILE_DEFINITIONS WEB_FOLDER="${PROJECT_SOURCE_DIR}/web")
-layer(server_lib SOURCES server.c turn.c busy.c shutdown.c address.c tls_ports.c unix_socket.c reload.c peer.c peer_streams.c seeds.c rejoin.c wal_ends.c opening.c starting.c process.c seccomp.c USES PkgConfig::SECCOMP server_redis server_http cluster_net)
+layer(server_lib SOURCES server.c turn.c busy.c shutdown.c address.c tls_ports.c unix_socket.c reload.c peer.c peer_streams.c seeds.c rejoin.c table_file.c wal_ends.c opening.c starting.c process.c seccomp.c USES PkgConfig::SECCOMP server_redis server_http cluster_net)

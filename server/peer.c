@@ -17,6 +17,7 @@
 #include "server/security/secret.h"
 #include "server/security/secret_file.h"
 #include "server/seeds.h"
+#include "server/table_file.h"
 
 enum {
     JOIN_POLL_MS = 10,
@@ -181,6 +182,7 @@ void peer_close(struct server *server)
     if (server->io.net.ctx != NULL) net_nng_close(&server->io.net);
     server->io.net.ctx = NULL;
     secret_close(server);
+    table_file_close(server);
     if (server->peers == NULL) return;
     free(server->peers->text);
     free(server->peers);
@@ -340,6 +342,7 @@ void peer_known(struct server *server, struct node_config *config)
 {
     config->peers = server->peers->joined.peers;
     config->peer_count = server->peers->joined.peer_count;
+    config->table_copy = table_file_open(server);
     config->level = server->peers->joined.level;
     /* to a member --join is a hint where the others may be */
     if (config->peer_count == 0) config->hints = peer_seeds(server);

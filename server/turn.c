@@ -20,6 +20,7 @@
 #include "server/security/login.h"
 #include "server/security/secret.h"
 #include "server/shutdown.h"
+#include "server/table_file.h"
 #include "server/tls_ports.h"
 #include "server/wal_ends.h"
 
@@ -203,6 +204,7 @@ static void on_tick(void *ctx)
     if (is_due(server, &server->round_ns, ROUND_MS)) {
         rejoin_note_peers(server, server->folder);
         wal_ends_save(server);
+        table_file_save(server);
         secret_tick(server);
         shutdown_leave_if_removed(server);
         verdict_tick(server);

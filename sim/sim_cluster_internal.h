@@ -68,6 +68,7 @@ struct machine {
     uint32_t ranges, replicas;
     struct join_peer peers[JOIN_PEERS_MAX];
     uint32_t peer_count;
+    struct buffer table_copy; /* as server/table_file.c has saved it */
     bool made; /* the folder served once, and says so: it is not new any more */
     bool founder; /* starts the cluster */
     bool leases;
@@ -288,6 +289,8 @@ void machine_init(struct sim_cluster *cluster, unsigned index);
 void machine_deinit(struct machine *machine);
 /* Starts the cluster (founder), or what its folder holds. */
 void machine_start(struct machine *machine);
+/* When its process ends: keeps the node's copy of range 0, or at times the older one. */
+void machine_save_table(struct machine *machine);
 /* Joins with an empty folder; `replace`: in the place of the member of the machine's name. */
 void machine_join(struct machine *machine, bool replace);
 /* The process ends now; power: and with it everything not synced. Starts again after `down_ns`. */

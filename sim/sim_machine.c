@@ -275,6 +275,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .chord = (cluster->options->seed + machine->number) % 3 == 0,
         .peers = machine->peers,
         .peer_count = machine->peer_count,
+        .table_copy = buffer_view(&machine->table_copy),
         .on_tickets = on_tickets,
         .execute = on_execute,
         .wake = on_wake,
@@ -304,6 +305,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
 static void close_node(struct machine *machine, bool checkpoint)
 {
     if (machine->node == NULL) return;
+    machine_save_table(machine);
     node_close(machine->node, checkpoint);
     door_close(machine);
     machine->node = NULL;
@@ -597,6 +599,7 @@ void machine_wipe(struct machine *machine)
     machine->number = 0;
     machine->starts = (struct start_history){0};
     machine->peer_count = 0;
+    buffer_deinit(&machine->table_copy);
     machine->made = false;
     machine->excused = machine->unreadable = false;
     machine->silent_damage = machine->outdated = false;
@@ -890,5 +893,6 @@ void machine_deinit(struct machine *machine)
     machine_crash(machine, true, UINT64_MAX);
     sim_disk_destroy(machine->disk);
     sim_disk_destroy(machine->copy.disk);
+    buffer_deinit(&machine->table_copy);
     machine->disk = machine->copy.disk = NULL;
 }

@@ -109,3 +109,11 @@ bool network_has_trouble(const struct sim_cluster *cluster, uint64_t *resets)
     *resets = cluster->result->faults[SIM_FAULT_RESET];
     return troubled;
 }
+
+void machine_save_table(struct machine *machine)
+{
+    struct bytes copy = node_table_copy(machine->node);
+    if (copy.size == 0 || machine->io.seed % 4 == 0) return;
+    buffer_reset(&machine->table_copy, 0);
+    ASSERT(buffer_append(&machine->table_copy, copy.at, copy.size) == OK);
+}

@@ -28,7 +28,7 @@ static bool is_ours(const char *name)
 {
     static const char *const names[] = {"identity", "identity.new", "incarnation",
         "incarnation.new", "witness", "witness.new", "peers", "peers.new", "wal-ends", "new",
-        "lock", "opening", "last-start", "last-start.new"};
+        "lock", "opening", "last-start", "last-start.new", "range-0", "range-0.new"};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         if (strcmp(name, names[i]) == 0) return true;
     }

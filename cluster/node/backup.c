@@ -411,23 +411,18 @@ static void choose_offers(struct node_backup *backup)
         if (backup->sources.at[i].state == SOURCE_HELD) return;
     }
     const struct source *meta = source_of(backup, backup->holders[META_RANGE]);
-    if (meta == NULL) {
-        give_up(backup, ERR_NOT_FOUND,
-            "no node that answers has range 0, which has the buckets' names and layouts; start "
-            "more "
-            "members, or restore a backup");
-        return;
-    }
     for (uint16_t id = 0; id < node->host.group_slots; id++) {
         struct source *source = source_of(backup, backup->holders[id]);
         struct backup_range *range = &backup->ranges[id];
         if (range->index == 0) range->index = 1;
         if (range->term == 0) range->term = 1;
         range->flags &= (uint8_t)~SALVAGE_DAMAGED;
-        if (node->buckets.closings == meta->layout_clock && !node_range_is_used(node, id))
+        if (meta != NULL && node->buckets.closings == meta->layout_clock &&
+            !node_range_is_used(node, id))
             range->flags |= BACKUP_RANGE_UNUSED;
         if (source == NULL) continue;
-        if (source->layout_clock != meta->layout_clock) range->flags |= BACKUP_RANGE_IN_DOUBT;
+        if (meta != NULL && source->layout_clock != meta->layout_clock)
+            range->flags |= BACKUP_RANGE_IN_DOUBT;
         codec_put_u16(&source->chosen, id);
         if (!source->chosen.failed) continue;
         give_up(backup, ERR_NOMEM, "there is no memory");

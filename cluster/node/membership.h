@@ -122,6 +122,9 @@ bool node_is_announced(const struct node *node);
 /* The cluster has dropped this node's number, because its first start took too long. The node has never had a replica,
  * so the caller closes it, and joins again with the same data directory. */
 bool node_is_dropped(const struct node *node);
+/* Returns this node's copy of range 0, which begins with its u64 index; empty if it has never needed one. It is valid
+ * until the next turn. */
+struct bytes node_table_copy(const struct node *node);
 /* Both are in the same zone; members without one are in one. False: one is not known. */
 bool node_share_zone(const struct node *node, uint16_t a, uint16_t b);
 /* Changes with every change of the placement that is known here. */

@@ -265,6 +265,7 @@ enum err node_open(
     receive_start(node);
     membership_first_peers(node);
     membership_table_changed(node);
+    table_copy_open(node);
     node_tick(node);
     *node_out = node;
     return OK;

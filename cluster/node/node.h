@@ -88,6 +88,8 @@ struct node_config {
     /* Where others were when last heard of, until the member table says; may be NULL. */
     const struct join_peer *peers;
     uint32_t peer_count;
+    struct bytes
+        table_copy; /* node_table_copy() of an earlier start, or empty; borrowed until node_open() returns */
     /* Addresses where members may be if they are not there any more; up to 16, NULL-terminated; may be NULL. */
     const char *const *hints;
     uint32_t deadline_ms; /* 0: NODE_DEADLINE_MS */

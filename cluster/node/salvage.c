@@ -20,7 +20,7 @@ static enum err add_log(const struct group *group, struct image *image, struct b
     return offer->index >= group->whole_from ? OK : ERR_GAP;
 }
 
-/* In a large cluster, most members have range 0 only as a copy in memory, which has no term. */
+/* In a large cluster, most members have range 0 only as a copy, which has no term. */
 static enum err add_table_copy(struct node *node, struct image *image, struct backup_range *offer)
 {
     uint8_t clear[EFFECT_HEADER];

@@ -7,8 +7,8 @@
  * That somebody has one is told by every message of the failure detector, so the news reaches all in a time that grows
  * with the logarithm of their number, and nobody has to tell a thousand.
  *
- * A copy is in memory only. After a start the member has none, or what range 0 was when it last had a replica, and
- * asks. What it has confirmed of other members' starts it keeps in its log by itself (starts_keep_all()). */
+ * The server saves a copy in the background, so after a start the member may have an older one or none, and asks.
+ * What it has confirmed of other members' starts it keeps in its log by itself (starts_keep_all()). */
 
 enum {
     EVERYBODY_MAX = 5, /* up to so many members all have a replica */
@@ -192,4 +192,16 @@ bool table_copy_on_table(struct node *node, struct bytes body)
     node->host.stats.table_copies++;
     membership_table_changed(node);
     return true;
+}
+
+struct bytes node_table_copy(const struct node *node)
+{
+    return buffer_view(&node->membership.copy);
+}
+
+void table_copy_open(struct node *node)
+{
+    (void)table_copy_on_table(node, node->config.table_copy); /* else it asks for one */
+    node->config.table_copy = (struct bytes){0};
+    node->membership.saved = node->membership.copied;
 }

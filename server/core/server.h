@@ -377,6 +377,7 @@ struct server {
     struct drain *drain; /* NULL until the first `duramen drain` */
     uint64_t peers_hash; /* of what the folder's file `peers` has */
     struct wal_ends *wal_ends;
+    struct table_file *table_file;
     bool format_waits; /* the folder could not be made one of the present format */
     struct folder *folder;
 };

@@ -95,6 +95,13 @@ bool request_backup_has_news(struct request *request)
                                   : node_backup_has_news(request->backup);
 }
 
+bool request_is_salvage(struct request *request)
+{
+    struct parameter consistency = {.name = "consistency"};
+    return request->route != NULL && request->route->run == request_run_backup &&
+        request_query(request, &consistency, 1) == OK && parameter_is(&consistency, "salvage");
+}
+
 /* False: the outcome is decided, or the request runs again. */
 static bool open_backup(struct request *request)
 {

@@ -275,7 +275,11 @@ void request_take_auth(struct request *request, enum auth_result result)
     if (result == AUTH_OK) {
         check_quotas(request);
     } else if (result == AUTH_BUSY && request->http->server->op.users_unsure) {
-        request_refuse(request, outcome_busy(USERS_UNKNOWN_TEXT, 1));
+        request_refuse(request,
+            outcome_busy(request_is_salvage(request) ? USERS_UNKNOWN_TEXT
+                    "; if those are lost, restart it with --rescue"
+                                                     : USERS_UNKNOWN_TEXT,
+                1));
     } else if (result != AUTH_WAIT) {
         request_refuse(request, refusals[result]);
     }

@@ -337,6 +337,7 @@ void request_retry(struct request *request);
 void request_defer(struct request *request);
 /* For a request that has a backup: returns whether its stream can go on. */
 bool request_backup_has_news(struct request *request);
+bool request_is_salvage(struct request *request);
 void request_wait_for_room(struct request *request);
 /* Keeps server.pool.client_bytes in step with the buffers. */
 void request_count_bytes(struct request *request);

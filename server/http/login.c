@@ -5,6 +5,7 @@
 
 #include "base/base64.h"
 #include "base/text.h"
+#include "cluster/node/level.h"
 #include "server/http/internal.h"
 
 /* Who sends a request. Each one says so anew: with Authorization, else by the connection's certificate, else not at
@@ -63,7 +64,10 @@ enum auth_result request_log_in(struct request *request)
     enum users_state state = users_state(&server->op);
     request->awaits_users = state == USERS_AWAITED;
     request->http->awaits_users |= request->awaits_users;
-    if (state != USERS_KNOWN) return state == USERS_AWAITED ? AUTH_WAIT : AUTH_BUSY;
+    if (state == USERS_AWAITED) return AUTH_WAIT;
+    /* after the loss of range 0 nobody can confirm the users, so a salvage goes by those that this node has */
+    bool has_users = node_knows_level(server->node) && server->op.users->whole;
+    if (state == USERS_UNKNOWN && !(has_users && request_is_salvage(request))) return AUTH_BUSY;
     /* where nobody has a password, what a proxy or a library sends means nothing */
     if (field.size == 0 || (!users_are_used(&server->op) && login_is_open(server))) {
         struct user *user = login_without_password(&client);

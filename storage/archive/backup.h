@@ -66,6 +66,7 @@ struct backup_losses {
         char text[400];
     } in_doubt, gone, former; /* the last are among those that are gone */
     bool has_old_meta; /* range 0 is in doubt */
+    bool lacks_meta, lacks_functions; /* the file has nothing of range 0; of range 1 */
 };
 /* Once the ranges have come. */
 struct backup_losses backup_check_losses(const struct backup_check *check);

@@ -163,6 +163,11 @@ static struct backup_loss ranges_with(
     return loss;
 }
 
+static bool is_missing(const struct backup_range *range)
+{
+    return (range->flags & (BACKUP_RANGE_GONE | BACKUP_RANGE_IN_DOUBT)) == BACKUP_RANGE_GONE;
+}
+
 struct backup_losses backup_check_losses(const struct backup_check *check)
 {
     if (!check->header.is_salvaged) return (struct backup_losses){0};
@@ -170,5 +175,7 @@ struct backup_losses backup_check_losses(const struct backup_check *check)
         .in_doubt = ranges_with(check, BACKUP_RANGE_IN_DOUBT, BACKUP_RANGE_GONE),
         .gone = ranges_with(check, BACKUP_RANGE_GONE, 0),
         .former = ranges_with(check, BACKUP_RANGE_GONE | BACKUP_RANGE_IN_DOUBT, 0),
-        .has_old_meta = (check->ranges[0].flags & BACKUP_RANGE_IN_DOUBT) != 0};
+        .has_old_meta = (check->ranges[0].flags & BACKUP_RANGE_IN_DOUBT) != 0,
+        .lacks_meta = is_missing(&check->ranges[0]),
+        .lacks_functions = is_missing(&check->ranges[1])};
 }

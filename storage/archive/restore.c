@@ -21,6 +21,7 @@
 #include "storage/archive/backup.h"
 #include "storage/archive/backup_format.h"
 #include "storage/archive/encryption.h"
+#include "storage/archive/lost_buckets.h"
 #include "storage/compression.h"
 #include "storage/cut_off.h"
 #include "storage/engine.h"
@@ -54,6 +55,7 @@ struct reader {
     struct buffer *last_keys; /* by range: the last one that came */
     /* By number; [1]: under the staged one. Range 0 may come after the keys, and gives the live set its name. */
     struct backup_bucket (*buckets)[2];
+    struct lost_buckets *lost; /* NULL: the file has range 0 */
     uint64_t entries, users, members;
     bool has_marks, has_point;
     struct backup_observer observer;
@@ -159,6 +161,7 @@ static enum err check_entries(struct reader *reader, struct bytes rest)
         buffer_reset(last, SIZE_MAX);
         TRY(buffer_append(last, entry.key.at, entry.key.size));
         (entry.range == 0 ? count_meta : count_key)(reader, &entry);
+        if (reader->lost != NULL && entry.range != 0) lost_buckets_note(reader->lost, &entry);
         count++;
     }
     reader->entries += count;
@@ -189,15 +192,34 @@ uint64_t backup_version_floor(uint64_t highest, int64_t backup_ms, int64_t now_m
     return by_clock > highest + since + BURST ? by_clock : highest + since + BURST;
 }
 
-static enum err take_entries(void *ctx, struct bytes raw)
+static enum err pass_entries(struct reader *reader, struct bytes raw)
 {
-    struct reader *reader = ctx;
     const struct backup_observer *observer = &reader->observer;
-    if (!observer->is_piece) TRY(check_entries(reader, raw));
     enum err err = observer->entries != NULL ? observer->entries(observer->ctx, raw) : OK;
     if (err == OK && reader->target != NULL) err = target_add(reader->target, raw);
     if (err == OK || reader->detail[0] != 0) return err;
     return explain(reader, err, "restoring stopped: %s.", err_text(err));
+}
+
+static enum err take_entries(void *ctx, struct bytes raw)
+{
+    struct reader *reader = ctx;
+    if (!reader->observer.is_piece) TRY(check_entries(reader, raw));
+    return pass_entries(reader, raw);
+}
+
+/* Goes on as if the file ended with a range 0 that has the buckets of its keys. */
+static enum err add_lost_buckets(struct reader *reader)
+{
+    struct buffer raw = {0};
+    uint32_t ranges = reader->check.header.ranges;
+    enum err err = lost_buckets_describe(reader->lost, ranges, &raw);
+    struct backup_entry entry;
+    for (struct bytes rest = buffer_view(&raw); backup_entry_next(&rest, ranges, &entry) == OK;)
+        count_meta(reader, &entry);
+    if (err == OK) err = pass_entries(reader, buffer_view(&raw));
+    buffer_deinit(&raw);
+    return err;
 }
 
 /* Once, when the block of ranges has come. */
@@ -207,12 +229,16 @@ static enum err take_point(struct reader *reader)
     struct backup_observer *observer = &reader->observer;
     if (reader->has_point || check->blocks == 0) return OK;
     reader->has_point = true;
-    struct backup_loss gone = backup_check_losses(check).gone;
+    struct backup_losses losses = backup_check_losses(check);
+    struct backup_loss gone = losses.gone;
+    if (losses.lacks_meta && (reader->lost = calloc(1, sizeof *reader->lost)) == NULL)
+        return ERR_NOMEM;
     if (gone.count > 0 && observer->needs_all_ranges) {
         return explain(reader, ERR_INVALID,
             "was salvaged with %u of %u ranges gone, so nothing is restored; --allow-lost-ranges "
-            "restores all but %s.",
-            gone.count, check->header.ranges, gone.text);
+            "restores all but %s%s.",
+            gone.count, check->header.ranges + losses.lacks_meta, gone.text,
+            losses.lacks_meta ? ", without any users and their permissions" : "");
     }
     if (observer->replay != NULL) {
         memcpy(check->ranges, observer->replayed->ranges,
@@ -315,6 +341,7 @@ static void reader_close(struct reader *reader)
         buffer_deinit(&reader->last_keys[i]);
     free(reader->last_keys);
     free(reader->buckets);
+    free(reader->lost);
     backup_check_deinit(&reader->check);
 }
 
@@ -322,6 +349,7 @@ static enum err finish_reading(struct reader *reader)
 {
     const struct backup_observer *observer = &reader->observer;
     if (observer->replay != NULL) TRY(log_replay_end(observer->replay));
+    if (reader->lost != NULL) TRY(add_lost_buckets(reader));
     if (observer->accept == NULL) return OK;
     (void)sum_buckets(reader);
     return observer->accept(observer->ctx, reader->detail, reader->detail_size);
@@ -406,6 +434,7 @@ struct target {
     const struct kv_ops *ops;
     struct kv *kv;
     struct kv_config config;
+    const struct reader *reader;
     const struct backup_header *header;
     uint16_t local; /* the range of the node's own records; 0: there are none yet */
     struct buffer batch; /* entries that are not written yet */
@@ -418,6 +447,10 @@ static enum on_offline_restore rule_for(
     /* a range is not served while its layout clock is ahead of range 0's */
     if (target->header->is_salvaged && load_u16_be(entry->key.at) == NUMBERS_BUCKET &&
         bytes_equal(bytes_skip(entry->key, 2), bytes_of_text(NUMBERS_CLOSINGS_KEY)))
+        return ON_OFFLINE_SKIP;
+    /* nor while its generation is */
+    if (target->reader->lost != NULL && load_u16_be(entry->key.at) == NUMBERS_BUCKET &&
+        bytes_equal(bytes_skip(entry->key, 2), bytes_of_text(NUMBERS_GENERATION_KEY)))
         return ON_OFFLINE_SKIP;
     /* no reader of the old cluster's log can resume in the new one */
     if (load_u16_be(entry->key.at) == NUMBERS_BUCKET &&
@@ -605,7 +638,7 @@ static enum err finish_target(
 static enum err fill_folder(struct reader *reader, const char *path)
 {
     const struct backup_header *header = &reader->check.header;
-    struct target target = {.ops = &kv_lmdb, .header = header};
+    struct target target = {.ops = &kv_lmdb, .reader = reader, .header = header};
     /* from BACKUP_FORMAT_STRINGS on, each format of backups came with one of folders */
     uint32_t newer =
         header->format > BACKUP_FORMAT_STRINGS ? header->format - BACKUP_FORMAT_STRINGS : 0;

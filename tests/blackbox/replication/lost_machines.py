@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Machines are lost or copied: salvage, the number of replicas, settings that are not in force, and disk snapshots."""
 
+import contextlib
 import json
 import os
 import re
@@ -215,6 +216,82 @@ def test_salvage_without_a_replica_of_range_0() -> None:
         check(run("restore", "--in", folder + "/file", "--data", folder + "/data", "--allow-lost-ranges").code == 0, "salvage", made)
     with Node(data=folder + "/data") as node:
         check_keys(node.client(), [key for key in KEYS if range_of(key, RANGES) not in gone], ("wide",))
+
+
+def lose_range_0(cluster: Cluster) -> list[str]:
+    """Adds a user, a quota and large collections. Then all nodes die, and those with a replica of range 0 for good.
+    Returns the keys whose ranges the others have in spread buckets."""
+    def is_saved(node: ClusterNode) -> bool:
+        with contextlib.suppress(FileNotFoundError), open(node.data + "/range-0", "rb") as file:
+            return b"alice" in file.read()
+        return False
+
+    fill(cluster)
+    informed = {replica["name"] for replica in cluster.status()["meta"]["replicas"]}
+    survivors = [node for node in cluster if node.name not in informed]
+    kept = {id for id, group in enumerate(voters(cluster[0])) if group - informed}
+    keys = [key for key in KEYS if range_of(key, RANGES) in kept]
+    client = cluster.client()
+    client.must("BUCKET", "SET", 1, "SPREAD")
+    eventually(lambda: "spread" in str(client.must("BUCKET", "INFO", 1)) and client.cmd("SELECT", 1) == "OK")
+    client.must_all([("SET", key, "1") for key in KEYS] + [("RPUSH", "{%s}" % keys[0], *range(20000))])
+    client.must_all([("BUCKET", "SET", "wide", "MAXKEYS", 1000), ("ACL", "SETUSER", "alice", "on", ">secret", "~*", "+@all")])
+    eventually(lambda: all(map(is_saved, survivors)), what="the copies of range 0 are saved")
+    cluster.caught_up()
+    for node in cluster:
+        node.kill9()
+    cluster.nodes = survivors + [node for node in cluster if node not in survivors]
+    return keys
+
+
+@labels("long")
+def test_restarted_members_without_a_replica_of_range_0_have_the_users_and_buckets() -> None:
+    with Cluster(7, ranges=RANGES) as cluster:
+        keys, folder = lose_range_0(cluster), temp_folder()
+        cluster[1].start()
+        salvage = ("backup", "--salvage", "--out", folder + "/file", "--node", cluster[0].start().http_address, "--user", "alice")
+        check(run(*salvage, env={"DURAMEN_PASSWORD": "wrong"}).code != 0 and not os.listdir(folder))
+        check(cluster[0].http("GET", "/backup?consistency=local")[0] == 503, "only a salvage goes by unconfirmed users")
+        made = run(*salvage, env={"DURAMEN_PASSWORD": "secret"})
+        check("range 0 has the users" in made.err and "users are lost" not in made.err, made)
+    check(run("restore", "--in", folder + "/file", "--data", folder + "/data", "--allow-lost-ranges").code == 0)
+    with Node(data=folder + "/data") as node:
+        client = node.client()
+        client.must("AUTH", "alice", "secret")
+        check_keys(client, keys, ("wide", "votes", "1"))
+        check("1000" in str(client.must("BUCKET", "INFO", "wide")), "the quota")
+
+
+@labels("long")
+def test_salvage_without_any_copy_of_range_0_says_that_the_users_are_lost() -> None:
+    """The data directories of 0.9.0 have no such copy."""
+    with Cluster(7, ranges=RANGES) as cluster:
+        keys, folder = lose_range_0(cluster), temp_folder()
+        os.remove(cluster[0].data + "/range-0")
+        os.truncate(cluster[1].data + "/range-0", 100)
+        check("cannot be read" in cluster[1].start().stderr())
+        refused = cluster[1].run("backup", "--salvage", "--out", folder + "/file")
+        check(refused.code != 0 and "--rescue" in refused.err, refused)
+        cluster[0].args += ["--rescue"]
+        made = cluster[0].start().run("backup", "--salvage", "--out", folder + "/file")
+        check(made.code == 1 and "users are lost" in made.err and 0 in named(made.err, "(is|are) gone"), made)
+        has_range_1 = 1 not in named(made.err, "(is|are) gone")
+    with Node() as empty, Node(data=folder + "/data", start=False) as node:
+        for target in (("--data", node.data), ("--node", empty.http_address)):
+            refused = run("restore", "--in", folder + "/file", *target)
+            check(refused.code == 1 and "without any users" in refused.err, refused)
+            restored = run("restore", "--in", folder + "/file", *target, "--allow-lost-ranges", "--json")
+            check(restored.code == 0 and "users are lost" in restored.err, restored)
+            lost = json.loads(restored.out)["salvaged"]["not_recovered"]
+            check(lost[:3] == ["users", "quotas", "bucket_names"] and (has_range_1 or "functions" in lost), lost)
+        for client in (empty.client(), node.start().client()):
+            check_keys(client, KEYS if has_range_1 else [], ("0",))
+            check_keys(client, keys, ("1",))
+            check(client.must("LINDEX", "{%s}" % keys[0], 12345) == b"12345")
+            for name, value in (("salvaged-16", b"wide"), ("salvaged-17", b"votes")):
+                client.must("SELECT", name)
+                check(client.must_all([("GET", key) for key in keys]) == [value] * len(keys), name)
+                client.must_all([("SET", key, "new") for key in KEYS])
 
 
 def has_voters(cluster: Cluster, count: int) -> None:
