@@ -29,9 +29,10 @@ void salvage_warn(const struct backup_losses *losses)
     }
     warn_of(&losses->gone, losses->gone.count == 1 ? "is gone" : "are gone");
     warn_of(&losses->former, "will come back with the outdated data of a former replica");
-    if (losses->lacks_functions)
+    if (losses->lacks_functions) {
         fputs(
             "warning: the functions and scripts are lost with range 1; load them again\n", stderr);
+    }
     if (!losses->lacks_meta) return;
     fputs("warning: all users are lost with range 0: in a new cluster `default` may do everything, "
           "and needs only the node's "
