@@ -216,7 +216,12 @@ static void stop_waiting(struct lane *lane)
 {
     if (lane->waits == LANE_PAUSES) lane->waits = LANE_FREE;
     if (lane->waits == LANE_FREE) return;
-    nng_aio_cancel(lane->aio);
+    if (lane->waits == LANE_DIALS) {
+        /* NNG 1.12 would lose a connection that was made just before a cancellation, and never close it */
+        nng_stream_dialer_close(lane->dialer);
+    } else {
+        nng_aio_cancel(lane->aio);
+    }
     nng_aio_wait(lane->aio);
     notices_forget_lane(&lane->transport->notices, lane);
     if (lane->waits == LANE_DIALS) {
@@ -270,7 +275,7 @@ enum err lane_go_on(struct lane *lane)
             lane->attempt++;
             connect_later(lane);
         }
-    } else if (waited == LANE_SENDS && result == 0) {
+    } else if (waited == LANE_SENDS && nng_aio_count(lane->aio) > 0) { /* even if cancelled since */
         lane->moved_ms = now_ms();
         buffer_consume(&lane->rest, nng_aio_count(lane->aio));
         if (buffer_view(&lane->rest).size > 0) {

@@ -1,4 +1,5 @@
 #include <arpa/inet.h>
+#include <errno.h>
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -130,22 +131,6 @@ static enum err take_packets(struct link *link)
     }
 }
 
-/* NNG tries at once. What it then waits for is taken back: nothing of that has been done. */
-static int do_now(struct link *link, void (*operation)(nng_stream *, nng_aio *), struct bytes head,
-    struct bytes tail, size_t *done_out)
-{
-    nng_aio *aio = link->transport->now_aio;
-    nng_iov iov[] = {{.iov_buf = (void *)(uintptr_t)head.at, .iov_len = head.size},
-        {.iov_buf = (void *)(uintptr_t)tail.at, .iov_len = tail.size}};
-    (void)nng_aio_set_iov(aio, tail.size > 0 ? 2 : 1, iov);
-    operation(link->stream, aio);
-    nng_aio_cancel(aio);
-    nng_aio_wait(aio);
-    int result = nng_aio_result(aio);
-    *done_out = result == 0 ? nng_aio_count(aio) : 0;
-    return result == NNG_ECANCELED ? 0 : result;
-}
-
 /* Each side calls the other dead, so people have to be told why; but not with each attempt to connect. */
 static void tell_version(struct link *link)
 {
@@ -166,17 +151,17 @@ static void take_input(struct link *link)
     if (err != OK) link_end(link);
 }
 
+/* Reads from the socket itself: after a cancelled read, NNG 1.12 does not tell "nothing yet" from the connection's end. */
 void link_read(struct link *link)
 {
-    size_t count = 0;
     void *at = buffer_reserve(&link->in, link->room);
-    if (at == NULL ||
-        do_now(link, nng_stream_recv, bytes_of(at, link->room), bytes_of(NULL, 0), &count) != 0) {
-        link_end(link);
+    ssize_t count = at == NULL ? 0 : recv(link->file, at, link->room, MSG_DONTWAIT);
+    if (count <= 0) {
+        if (count == 0 || (errno != EAGAIN && errno != EINTR)) link_end(link);
         return;
     }
-    buffer_wrote(&link->in, count);
-    if (count < link->usual) {
+    buffer_wrote(&link->in, (size_t)count);
+    if ((size_t)count < link->usual) {
         link->usual = ROOM_MIN;
     } else if (link->usual < ROOM_MAX) {
         link->usual *= 2;
@@ -324,7 +309,18 @@ void link_close(struct link *link)
     if (link->packets == 0) free(link); /* else with the last of them */
 }
 
+/* NNG tries at once, and is cancelled if it has to wait. NNG 1.12 then calls a finished send cancelled too, so only the
+ * count tells what was sent. An error that it hides in this way comes again with the next send. */
 bool link_write(struct link *link, struct bytes head, struct bytes tail, size_t *wrote_out)
 {
-    return do_now(link, nng_stream_send, head, tail, wrote_out) == 0;
+    nng_aio *aio = link->transport->now_aio;
+    nng_iov iov[] = {{.iov_buf = (void *)(uintptr_t)head.at, .iov_len = head.size},
+        {.iov_buf = (void *)(uintptr_t)tail.at, .iov_len = tail.size}};
+    (void)nng_aio_set_iov(aio, tail.size > 0 ? 2 : 1, iov);
+    nng_stream_send(link->stream, aio);
+    nng_aio_cancel(aio);
+    nng_aio_wait(aio);
+    int result = nng_aio_result(aio);
+    *wrote_out = nng_aio_count(aio);
+    return result == 0 || result == NNG_ECANCELED;
 }

@@ -1,5 +1,6 @@
 #define _GNU_SOURCE
 #include <criterion/criterion.h>
+#include <dlfcn.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cluster/net/transport.h"
 #include "tests/cluster/net/net_world.h"
 
 /* The transport between nodes, over real loopback connections. */
@@ -21,6 +23,35 @@ int clock_gettime(clockid_t which, struct timespec *now_out)
     int result = (int)syscall(SYS_clock_gettime, which, now_out);
     if (which == CLOCK_REALTIME) now_out->tv_sec -= atomic_load(&set_back_s);
     return result;
+}
+
+/* NNG 1.12 overwrites the result of an operation that is cancelled after its end. These functions do so with any NNG. */
+static bool as_nng_1_12;
+static _Thread_local const nng_aio *cancelled;
+
+#define OF_NNG(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
+
+void nng_aio_cancel(nng_aio *aio)
+{
+    OF_NNG(nng_aio_cancel)(aio);
+    if (as_nng_1_12) cancelled = aio;
+}
+
+int nng_aio_result(nng_aio *aio)
+{
+    return aio == cancelled ? NNG_ECANCELED : OF_NNG(nng_aio_result)(aio);
+}
+
+void nng_stream_send(nng_stream *stream, nng_aio *aio)
+{
+    if (aio == cancelled) cancelled = NULL;
+    OF_NNG(nng_stream_send)(stream, aio);
+}
+
+void nng_stream_dialer_dial(nng_stream_dialer *dialer, nng_aio *aio)
+{
+    if (aio == cancelled) cancelled = NULL;
+    OF_NNG(nng_stream_dialer_dial)(dialer, aio);
 }
 
 static struct end a, b, c;
@@ -594,6 +625,21 @@ Test(net_nng, what_the_system_takes_in_parts_arrives_whole)
     cr_assert(wait_count(&b.frames, sent));
     end_close(&a);
     end_close(&b);
+}
+
+Test(net_nng, a_late_cancellation_hides_neither_bytes_nor_the_end_of_a_connection)
+{
+    as_nng_1_12 = true;
+    open_pair("secret");
+    b.keep = false;
+    b.on_frame = expect_pattern;
+    uint64_t sent = fill_lane(NET_DATA);
+    cr_assert(wait_count(&b.frames, sent));
+    cr_assert_eq(a.events[NET_PEER_DOWN], 0);
+    end_close(&b);
+    b.net.ctx = NULL;
+    cr_assert(wait_count(&a.events[NET_PEER_DOWN], 1));
+    end_close(&a);
 }
 
 static uint64_t bulk_before_vote;
