@@ -15,15 +15,19 @@ struct limit {
     const char *controller; /* "" in version 2 */
     const char *name;
     const char *period; /* the file with the divisor, if that has one of its own */
+    const char *key; /* the word before the limit, in a file of many lines */
 };
 
 /* Reads up to two numbers. The others stay as they are: "max", or no file. */
-static void read_numbers(const char *folder, const char *name, int64_t *first, int64_t *second)
+static void read_numbers(
+    const char *folder, const char *name, const char *key, int64_t *first, int64_t *second)
 {
-    char path[2 * PATH_SIZE];
+    char path[2 * PATH_SIZE], word[64];
     snprintf(path, sizeof path, "%s/%s", folder, name);
     FILE *file = fopen(path, "re");
     if (file == NULL) return;
+    while (key != NULL && fscanf(file, "%63s", word) == 1 && strcmp(word, key) != 0) {
+    }
     (void)!fscanf(file, "%" SCNd64 " %" SCNd64, first, second);
     fclose(file);
 }
@@ -32,8 +36,8 @@ static void read_numbers(const char *folder, const char *name, int64_t *first, i
 static uint64_t read_limit(const char *folder, const struct limit *kind)
 {
     int64_t limit = -1, period = 1;
-    read_numbers(folder, kind->name, &limit, &period);
-    if (kind->period != NULL) read_numbers(folder, kind->period, &period, &period);
+    read_numbers(folder, kind->name, kind->key, &limit, &period);
+    if (kind->period != NULL) read_numbers(folder, kind->period, NULL, &period, &period);
     return limit <= 0 || period <= 0 ? UINT64_MAX : (uint64_t)((limit - 1) / period + 1);
 }
 
@@ -86,16 +90,20 @@ static uint64_t within_groups(const char *root, struct limit kind, uint64_t leas
 
 uint64_t machine_memory(const char *root)
 {
+    static const struct limit kinds[] = {{"", .name = "memory.max"}, {"", .name = "memory.high"},
+        {"memory", .name = "memory.limit_in_bytes"},
+        /* of the groups around it that a container does not see */
+        {"memory", "memory.stat", .key = "hierarchical_memory_limit"}};
     uint64_t bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    bytes = within_groups(root, (struct limit){"", "memory.max", NULL}, bytes);
-    bytes = within_groups(root, (struct limit){"", "memory.high", NULL}, bytes);
-    return within_groups(root, (struct limit){"memory", "memory.limit_in_bytes", NULL}, bytes);
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++)
+        bytes = within_groups(root, kinds[i], bytes);
+    return bytes;
 }
 
 uint32_t machine_cpus(const char *root)
 {
-    uint64_t least = within_groups(root, (struct limit){"", "cpu.max", NULL}, cpus_allowed());
-    least =
-        within_groups(root, (struct limit){"cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us"}, least);
+    uint64_t least = within_groups(root, (struct limit){"", .name = "cpu.max"}, cpus_allowed());
+    least = within_groups(
+        root, (struct limit){"cpu", "cpu.cfs_quota_us", .period = "cpu.cfs_period_us"}, least);
     return cpus_assumed((uint32_t)least);
 }

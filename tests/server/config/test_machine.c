@@ -71,6 +71,9 @@ Test(machine, the_first_version_of_groups_has_limits_too)
     write_file(root, "/proc/self/cgroup", "4:memory:/docker/abc\n0::/\n");
     write_file(root, "/sys/fs/cgroup/memory/memory.limit_in_bytes", "30000000\n");
     cr_assert_eq(machine_memory(root), 30000000, "a container sees its group as the root");
+    write_file(root, "/sys/fs/cgroup/memory/memory.stat",
+        "cache 4096\nhierarchical_memory_limit 20000000\nhierarchical_memsw_limit 10\n");
+    cr_assert_eq(machine_memory(root), 20000000, "the limit of a group that it does not see");
     uint32_t all = machine_cpus(root);
     write_file(root, "/proc/self/cgroup", "3:cpuacct,cpu:/docker/abc\n");
     write_file(root, "/sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n");
