@@ -230,7 +230,8 @@ void loop_run(struct loop *loop)
         loop->turn_streams = 0;
         if (config->on_turn_begin != NULL) config->on_turn_begin(config->ctx);
         if (atomic_load_explicit(&loop->wake_pending, memory_order_relaxed)) {
-            atomic_store(&loop->wake_pending, false);
+            /* a plain store would not acquire what the wakers have written */
+            (void)atomic_exchange(&loop->wake_pending, false);
             if (config->on_wake != NULL) config->on_wake(config->ctx);
         }
         loop->ops->handle(loop);
