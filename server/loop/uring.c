@@ -37,6 +37,11 @@
 
 enum { ENTRIES = 1024, COMPLETIONS = 8192, BUFFERS = 512, BUFFER_SIZE = 16 << 10, GROUP = 0 };
 
+#ifndef IORING_FEAT_NO_IOWAIT /* Linux 6.15, liburing 2.10 */
+#define IORING_FEAT_NO_IOWAIT (1U << 17)
+#define IORING_ENTER_NO_IOWAIT (1U << 7)
+#endif
+
 /* lowest bits of user_data; the rest is the pointer to the stream or source */
 enum tag { TAG_RECEIVE, TAG_SEND, TAG_SOURCE, TAG_LISTENERS, TAG_WAKE, TAG_TIMER, TAG_NONE };
 #define TAG_MASK ((uint64_t)7)
@@ -45,6 +50,7 @@ struct loop_uring {
     struct loop loop;
     struct io_uring ring;
     bool ring_open;
+    unsigned sleep_flags; /* for io_uring_enter() */
     int listeners; /* epoll set */
     struct io_uring_buf_ring *buffer_ring;
     uint8_t *buffers;
@@ -317,12 +323,23 @@ static void on_completion(struct loop_uring *self, uint64_t data, int result, ui
     }
 }
 
+/* As io_uring_submit_and_wait(), to which older versions of liburing cannot add IORING_ENTER_NO_IOWAIT. Without that
+ * flag Linux counts the sleep as a wait for the disk. */
+static void submit_and_sleep(struct loop_uring *self)
+{
+    struct io_uring_sq *queue = &self->ring.sq;
+    queue->sqe_head = queue->sqe_tail;
+    io_uring_smp_store_release(queue->ktail, queue->sqe_tail);
+    io_uring_enter((unsigned)self->ring.enter_ring_fd, io_uring_sq_ready(&self->ring), 1,
+        self->sleep_flags, NULL);
+}
+
 static void uring_wait(struct loop *loop, bool wait)
 {
     struct loop_uring *self = uring_of(loop);
     /* errors (EINTR, EBUSY while completions overflow) end in a turn that finds what there is */
     if (wait) {
-        io_uring_submit_and_wait(&self->ring, 1);
+        submit_and_sleep(self);
     } else {
         io_uring_submit_and_get_events(&self->ring);
     }
@@ -403,8 +420,12 @@ static bool open_ring(struct loop_uring *self)
         int result = io_uring_queue_init_params(ENTRIES, &self->ring, &params);
         if (result == 0) {
             self->ring_open = true;
+            self->sleep_flags = IORING_ENTER_GETEVENTS;
+            if ((params.features & IORING_FEAT_NO_IOWAIT) != 0)
+                self->sleep_flags |= IORING_ENTER_NO_IOWAIT;
             /* saves the look-up of the descriptor at every call; older kernels do without */
-            io_uring_register_ring_fd(&self->ring);
+            if (io_uring_register_ring_fd(&self->ring) == 1)
+                self->sleep_flags |= IORING_ENTER_REGISTERED_RING;
             return true;
         }
         if (result != -EINVAL) return false;
