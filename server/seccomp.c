@@ -61,10 +61,28 @@ static bool allow_with(scmp_filter_ctx filter, int call, struct scmp_arg_cmp arg
     return seccomp_rule_add(filter, SCMP_ACT_ALLOW, call, 1, argument) == 0;
 }
 
-/* The flags of clone3 are in memory, where no filter sees them; without it the C library calls clone. */
-static bool allow_some_uses(scmp_filter_ctx filter, bool kills)
+static bool load_for_all_threads(scmp_filter_ctx filter)
 {
-    return (!kills || seccomp_rule_add(filter, SCMP_ACT_ERRNO(ENOSYS), SCMP_SYS(clone3), 0) == 0) &&
+    /* Optional: without it, kernels before 5.16 slow a filtered process down against speculation. */
+    (void)seccomp_attr_set(filter, SCMP_FLTATR_CTL_SSB, 1);
+    return seccomp_attr_set(filter, SCMP_FLTATR_CTL_TSYNC, 1) == 0 && seccomp_load(filter) == 0;
+}
+
+/* The flags of clone3 are in memory, where no filter sees them; without it the C library calls clone. So this refusal
+ * comes with every new thread. The kernel logs all refusals of a filter or none, so it has a filter of its own. */
+static bool refuse_clone3(void)
+{
+    scmp_filter_ctx filter = seccomp_init(SCMP_ACT_ALLOW);
+    bool loaded = filter != NULL &&
+        seccomp_rule_add(filter, SCMP_ACT_ERRNO(ENOSYS), SCMP_SYS(clone3), 0) == 0 &&
+        load_for_all_threads(filter);
+    seccomp_release(filter);
+    return loaded;
+}
+
+static bool allow_some_uses(scmp_filter_ctx filter)
+{
+    return seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(clone3), 0) == 0 && /* see above */
         allow_with(
             filter, SCMP_SYS(clone), SCMP_A0(SCMP_CMP_MASKED_EQ, CLONE_THREAD, CLONE_THREAD)) &&
         allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, FIONREAD, 0)) &&
@@ -88,11 +106,9 @@ enum err seccomp_confine(bool kills)
     scmp_filter_ctx filter =
         fits ? seccomp_init(kills ? SCMP_ACT_KILL_PROCESS : SCMP_ACT_ERRNO(ENOSYS)) : NULL;
     if (filter == NULL) return ERR_UNSUPPORTED;
-    /* Neither is needed: kernels before 5.16 slow a filtered process down against speculation; refusals are logged. */
-    (void)seccomp_attr_set(filter, SCMP_FLTATR_CTL_SSB, 1);
-    (void)seccomp_attr_set(filter, SCMP_FLTATR_CTL_LOG, 1);
-    bool loaded = seccomp_attr_set(filter, SCMP_FLTATR_CTL_TSYNC, 1) == 0 && allow_names(filter) &&
-        allow_some_uses(filter, kills) && seccomp_load(filter) == 0;
+    (void)seccomp_attr_set(filter, SCMP_FLTATR_CTL_LOG, 1); /* where the kernel can */
+    bool loaded = allow_names(filter) && allow_some_uses(filter) && refuse_clone3() &&
+        load_for_all_threads(filter);
     seccomp_release(filter);
     return loaded ? OK : ERR_UNSUPPORTED;
 }

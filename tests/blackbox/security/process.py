@@ -98,7 +98,7 @@ def test_no_thread_gains_privileges_or_makes_other_calls():
         if "not supported here" in node.stderr():
             skip("this build or kernel takes no filter")
         outer = int(threads(free)[0]["Seccomp_filters"])
-        check(all(int(thread["Seccomp_filters"]) == outer + 1 for thread in threads(node)), threads(node))
+        check(all(int(thread["Seccomp_filters"]) == outer + 2 for thread in threads(node)), threads(node))
 
 
 def test_the_unit_allows_all_that_the_filter_does():
