@@ -15,6 +15,7 @@
 #include "exec/call/command.h"
 #include "server/server.h"
 #include "sim/sim.h"
+#include "storage/lmdb_version.h"
 
 /* The program: finds the subcommand and hands over. */
 
@@ -184,6 +185,15 @@ static int run_help(char **argv)
     return CLI_DONE;
 }
 
+static int refuse_lmdb(const struct command_line *line)
+{
+    (void)line;
+    cli_complain("this system has %s, which cannot open Duramen's data; install LMDB 0.9, or use "
+                 "Duramen's tarball or container image, which include it",
+        lmdb_version_if_unusable());
+    return CLI_USAGE;
+}
+
 /* The command's flags may stand before it, too. */
 static int run(int argc, char **argv)
 {
@@ -201,6 +211,8 @@ static int run(int argc, char **argv)
         return subcommand_run(&cli_config_reload, argc - 1, without(argv, index));
     struct subcommand chosen = *command;
     if (command == &bench_command) chosen.run = cli_run_bench;
+    bool opens_store = command == &cli_serve || command == &cli_verify || command == &cli_restore;
+    if (opens_store && lmdb_version_if_unusable() != NULL) chosen.run = refuse_lmdb;
     return subcommand_run(&chosen, argc, argv);
 }
 

@@ -6,32 +6,41 @@ endif()
 find_package(Threads REQUIRED)
 
 set(unusable "")
-# `found` is the version that is installed, or empty.
+# `needed` is LEAST or LEAST...<TOO_NEW. `found` is the version that is installed, or empty.
 function(refuse module debian needed found)
-  set(problem "is missing")
-  if(NOT found STREQUAL "")
-    set(problem "${found} is too old: ${needed} or newer is needed")
-    if(found VERSION_GREATER_EQUAL needed)
-      set(problem "${found} is incompatible or incomplete")
-    endif()
+  string(REPLACE "...<" ";" needed ${needed})
+  list(POP_FRONT needed least too_new)
+  if(found STREQUAL "")
+    set(problem "is missing")
+  elseif(found VERSION_LESS least)
+    set(problem "${found} is too old: ${least} or newer is needed")
+  elseif(too_new AND found VERSION_GREATER_EQUAL too_new)
+    set(problem "${found} is too new: a version before ${too_new} is needed")
+  else()
+    set(problem "${found} is incompatible or incomplete")
   endif()
   set(unusable "${unusable}  ${module} ${problem} (on Debian: ${debian})\n" PARENT_SCOPE)
 endfunction()
 
 # Defines PkgConfig::${name} by the first of the modules that is there and new enough.
 macro(library name debian needed)
+  string(REPLACE "...<" ";" range ${needed})
+  list(POP_FRONT range least too_new)
   set(modules ${ARGN})
-  list(TRANSFORM modules APPEND ">=${needed}")
+  list(TRANSFORM modules APPEND ">=${least}")
   pkg_search_module(${name} QUIET IMPORTED_TARGET ${modules})
-  if(NOT ${name}_FOUND)
+  if(NOT ${name}_FOUND OR (too_new AND ${name}_VERSION VERSION_GREATER_EQUAL too_new))
+    # the next run searches again
+    unset(${name}_FOUND CACHE)
+    unset(pkgcfg_lib_${name}_${ARGV3} CACHE)
     execute_process(COMMAND ${PKG_CONFIG_EXECUTABLE} --modversion ${ARGV3}
       OUTPUT_VARIABLE found OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
     refuse(${ARGV3} ${debian} ${needed} "${found}")
   endif()
 endmacro()
 
-# Each comment names the feature that needs this version.
-library(LMDB liblmdb-dev 0.9.17 lmdb) # mdb_txn_id
+# Each comment names the feature that needs this version. scripts/install-deps reads these lines too.
+library(LMDB liblmdb-dev 0.9.17...<0.9.90 lmdb) # mdb_txn_id; LMDB 1.0 and its previews have another file format
 library(URING liburing-dev 2.3 liburing) # io_uring_prep_recv_multishot
 library(JANSSON libjansson-dev 2.7 jansson) # json_string_length
 library(SODIUM libsodium-dev 1.0.15 libsodium) # Argon2id in crypto_pwhash_str
@@ -46,7 +55,7 @@ library(LUA liblua5.1-0-dev 5.1 lua5.1 lua-5.1 lua51)
 find_package(nng 1.2 CONFIG QUIET) # nng_stream; this also refuses version 2, which has another API
 if(NOT nng_FOUND)
   list(POP_FRONT nng_CONSIDERED_VERSIONS found)
-  refuse(nng libnng-dev 1.2 "${found}")
+  refuse(nng libnng-dev 1.2...<2 "${found}")
 endif()
 
 # Who only wants the program need not have what the tests need; the presets ask for the tests.
