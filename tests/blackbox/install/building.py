@@ -56,6 +56,64 @@ def test_cmake_names_every_library_that_is_too_old_or_missing():
     (root / "liburing.pc").write_text(module % "2.10")
     output = configure()
     check("liburing" not in output and "libcurl" in output, "after an upgrade", output)
+    shutil.rmtree(root / "build")  # it remembers the libraries that were right
+    for version, is_refused in ("1.0.1", True), ("0.9.90", True), ("0.9.36", False):
+        (root / "lmdb.pc").write_text(module % version)
+        output = configure()
+        check(("lmdb %s is too new" % version in output) == ("lmdb" in output) == is_refused, version, output)
+
+
+def copy_of_scripts():
+    """scripts/run can build nothing there."""
+    tree = folder_with({})
+    for name in "scripts/run", "scripts/install-deps", "cmake/dependencies.cmake", "CMakePresets.json":
+        (tree / name).parent.mkdir(exist_ok=True)
+        shutil.copy(os.path.join(SOURCE, name), tree / name)
+    return tree
+
+
+def test_nothing_is_installed_on_a_system_whose_packages_cannot_build_it():
+    offered = {"cmake": "3.22.1-1ubuntu1", "libcurl4-openssl-dev": "7.81.0-1", "liblmdb-dev": "1.0.1-1", "libnng-dev": "(none)"}
+    tools = folder_with({
+        "dpkg-query": "#!/bin/sh\n", "cmake": "#!/bin/sh\nexit 127\n", "sudo": '#!/bin/sh\nexec "$@"\n',
+        "pkg-config": '#!/bin/sh\ncase "$*" in *liburing) echo 2.9 ;; *) exit 1 ;; esac\n',  # built by hand
+        "apt-get": '#!/bin/sh\necho "$*" >>"$0.log"\n',
+        "apt-cache": '#!/bin/sh\ncase $2 in %s liburing-dev) v=2.1-2 ;; *) v=1:99-1 ;; esac\necho "  Candidate: $v"\n'
+                     % " ".join("%s) v='%s' ;;" % pair for pair in offered.items())})
+    output = call(copy_of_scripts() / "scripts/run", succeeds=False, PATH="%s:%s" % (tools, os.environ["PATH"]))
+    for line in ("cmake 3.22.1 is too old: 3.25", "libcurl4-openssl-dev 7.81.0 is too old: 7.85", "liblmdb-dev 1.0.1 is too new",
+                 "libnng-dev is not available"):
+        check(line in output, line, output)
+    check("liburing" not in output and "zlib" not in output and "building" not in output, output)
+    check("install" not in (tools / "apt-get.log").read_text())
+
+
+def test_another_distribution_is_told_what_it_lacks_or_builds():
+    tools = folder_with({})
+    for name in os.listdir("/usr/bin"):
+        if not name.startswith(("apt", "dpkg", "ninja")):
+            (tools / name).symlink_to("/usr/bin/" + name)
+    tree = copy_of_scripts()
+    (tree / "main.c").write_text('#include <stdio.h>\nint main(void) { return puts("it runs") < 0; }\n')
+    (tree / "CMakeLists.txt").write_text("""cmake_minimum_required(VERSION 3.25)
+        project(duramen C)
+        set(DURAMEN_CRITERION ON)
+        include(cmake/dependencies.cmake)
+        add_executable(duramen main.c)""")
+    (tree / "scripts/optimize").symlink_to("/bin/true")
+    modules = folder_with({})
+    for folder in call("pkg-config", "--variable", "pc_path", "pkg-config").strip().split(":"):
+        for path in pathlib.Path(folder).glob("*.pc"):
+            if path.name not in ("criterion.pc", "jansson.pc"):
+                shutil.copy(path, modules)
+    system = {"PATH": str(tools), "PKG_CONFIG_LIBDIR": str(modules)}
+
+    check("lacks ninja" in call(tree / "scripts/install-deps", succeeds=False, **system))
+    (tools / "ninja").symlink_to(shutil.which("ninja"))
+    check("jansson is missing" in call(tree / "scripts/install-deps", succeeds=False, **system))
+    shutil.copy(call("pkg-config", "--variable", "pcfiledir", "jansson").strip() + "/jansson.pc", modules)
+    check("it runs" in call(tree / "scripts/run", **system))
+    check("group docs" in call(tree / "scripts/install-deps", "docs", succeeds=False, **system))
 
 
 def test_a_warning_stops_only_the_build_of_the_tests():
