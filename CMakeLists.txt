@@ -28,6 +28,8 @@ target_compile_options(flags INTERFACE
   -Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wundef
   -Wpointer-arith -Wwrite-strings -Wimplicit-fallthrough
   -fstack-protector-strong -fno-omit-frame-pointer
+  # as on x86-64, so that all members of a mixed cluster compute the same
+  $<$<NOT:$<STREQUAL:${CMAKE_SYSTEM_PROCESSOR},x86_64>>:-fsigned-char -ffp-contract=off>
   $<$<BOOL:${DURAMEN_WERROR}>:-Werror>
   $<$<CONFIG:Release>:-O2 -g1>
   $<$<AND:$<CONFIG:Release>,$<STREQUAL:${CMAKE_SYSTEM_PROCESSOR},x86_64>>:-fcf-protection>)

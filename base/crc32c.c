@@ -2,9 +2,30 @@
 
 #include <stdbool.h>
 #include <string.h>
+#include <sys/auxv.h>
 
-/* The SSE4.2 instruction where the processor has it (20 ns for a 132-byte record), else
+/* The instructions of SSE4.2 or ARMv8 where the processor has them (20 ns for a 132-byte record on x86-64), else
  * slicing by 8 (Kounavis, Berry 2005). */
+
+#if defined(__x86_64__)
+#define CRC_TARGET "sse4.2"
+#define CRC_OF_8 __builtin_ia32_crc32di
+#define CRC_OF_4 __builtin_ia32_crc32si
+#define CRC_OF_2 __builtin_ia32_crc32hi
+#define CRC_OF_1 __builtin_ia32_crc32qi
+#elif defined(__aarch64__) && defined(__clang__)
+#define CRC_TARGET "crc"
+#define CRC_OF_8(crc, word) __builtin_arm_crc32cd((uint32_t)(crc), word)
+#define CRC_OF_4 __builtin_arm_crc32cw
+#define CRC_OF_2 __builtin_arm_crc32ch
+#define CRC_OF_1 __builtin_arm_crc32cb
+#elif defined(__aarch64__)
+#define CRC_TARGET "+crc"
+#define CRC_OF_8(crc, word) __builtin_aarch64_crc32cx((uint32_t)(crc), word)
+#define CRC_OF_4 __builtin_aarch64_crc32cw
+#define CRC_OF_2 __builtin_aarch64_crc32ch
+#define CRC_OF_1 __builtin_aarch64_crc32cb
+#endif
 
 static uint32_t table[8][256];
 static bool has_instruction;
@@ -23,18 +44,20 @@ __attribute__((constructor)) static void crc32c_prepare(void)
     }
 #if defined(__x86_64__)
     has_instruction = __builtin_cpu_supports("sse4.2");
+#elif defined(__aarch64__)
+    has_instruction = (getauxval(AT_HWCAP) & HWCAP_CRC32) != 0;
 #endif
 }
 
-#if defined(__x86_64__)
-__attribute__((target("sse4.2"))) static uint32_t crc_instruction(
+#ifdef CRC_TARGET
+__attribute__((target(CRC_TARGET))) static uint32_t crc_instruction(
     uint32_t crc, const uint8_t *at, size_t size)
 {
     uint64_t wide = crc;
     while (size >= 8) {
         uint64_t word;
         memcpy(&word, at, 8);
-        wide = __builtin_ia32_crc32di(wide, word);
+        wide = CRC_OF_8(wide, word);
         at += 8;
         size -= 8;
     }
@@ -43,16 +66,16 @@ __attribute__((target("sse4.2"))) static uint32_t crc_instruction(
     if ((size & 4) != 0) {
         uint32_t word;
         memcpy(&word, at, 4);
-        crc = __builtin_ia32_crc32si(crc, word);
+        crc = CRC_OF_4(crc, word);
         at += 4;
     }
     if ((size & 2) != 0) {
         uint16_t word;
         memcpy(&word, at, 2);
-        crc = __builtin_ia32_crc32hi(crc, word);
+        crc = CRC_OF_2(crc, word);
         at += 2;
     }
-    if ((size & 1) != 0) crc = __builtin_ia32_crc32qi(crc, *at);
+    if ((size & 1) != 0) crc = CRC_OF_1(crc, *at);
     return crc;
 }
 #endif
@@ -77,7 +100,7 @@ static uint32_t crc_table(uint32_t crc, const uint8_t *at, size_t size)
 uint32_t crc32c(uint32_t seed, const void *at, size_t size)
 {
     uint32_t crc = ~seed;
-#if defined(__x86_64__)
+#ifdef CRC_TARGET
     if (has_instruction) return ~crc_instruction(crc, at, size);
 #endif
     return ~crc_table(crc, at, size);

@@ -102,7 +102,7 @@ static void on_fault(int signal, siginfo_t *info, void *context)
     struct fault_guard *guard = fault_innermost;
     if (guard != NULL && by_kernel) {
         fault_innermost = guard->outer;
-        __builtin_longjmp(guard->place, 1);
+        FAULT_LONGJMP(guard->place, 1);
     }
     if (by_kernel) end_if_in_map((uintptr_t)info->si_addr);
     /* A bug of ours: the fault is repeated on return, and meets what was there before. */
@@ -133,5 +133,5 @@ void fault_raise(const char *why)
     struct fault_guard *guard = fault_innermost;
     if (guard == NULL) check_failed(why, __FILE__, __LINE__);
     fault_innermost = guard->outer;
-    __builtin_longjmp(guard->place, 1);
+    FAULT_LONGJMP(guard->place, 1);
 }

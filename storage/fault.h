@@ -1,6 +1,7 @@
 #ifndef STORAGE_FAULT_H
 #define STORAGE_FAULT_H
 
+#include <setjmp.h>
 #include <stddef.h>
 
 #include "base/check.h"
@@ -21,8 +22,17 @@
 
 #define FAULT_FILE "data.mdb"
 
+/* The compiler's own jump is cheaper than the C library's, but clang lacks it on ARM. */
+#if defined(__clang__) && !defined(__x86_64__)
+#define FAULT_SETJMP setjmp
+#define FAULT_LONGJMP longjmp
+#else
+#define FAULT_SETJMP(place) __builtin_setjmp((void **)(place))
+#define FAULT_LONGJMP(place, value) __builtin_longjmp((void **)(place), value)
+#endif
+
 struct fault_guard {
-    void *place[5];
+    jmp_buf place;
     struct fault_guard *outer;
     unsigned steps; /* left until it counts as endless */
 };
@@ -32,7 +42,7 @@ void fault_setup(void);
 
 /* 0 at first; not 0 when a fault has ended the section. A section costs some 2 ns, of the 45 that a walk takes for an
  * entry. */
-#define FAULT_CAUGHT(guard) (fault_guard_begin(guard), __builtin_setjmp((guard)->place))
+#define FAULT_CAUGHT(guard) (fault_guard_begin(guard), FAULT_SETJMP((guard)->place))
 
 extern _Thread_local struct fault_guard *fault_innermost;
 
