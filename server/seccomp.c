@@ -82,7 +82,8 @@ static bool refuse_clone3(void)
 
 static bool allow_some_uses(scmp_filter_ctx filter)
 {
-    return seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(clone3), 0) == 0 && /* see above */
+    /* clone3 is left to the other filter */
+    return seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(clone3), 0) == 0 &&
         allow_with(
             filter, SCMP_SYS(clone), SCMP_A0(SCMP_CMP_MASKED_EQ, CLONE_THREAD, CLONE_THREAD)) &&
         allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, FIONREAD, 0)) &&

@@ -151,7 +151,7 @@ static void take_input(struct link *link)
     if (err != OK) link_end(link);
 }
 
-/* Reads from the socket itself: after a cancelled read, NNG 1.12 does not tell "nothing yet" from the connection's end. */
+/* Reads from the socket itself: after a cancelled read, NNG 1.12 cannot tell "nothing yet" from the end. */
 void link_read(struct link *link)
 {
     void *at = buffer_reserve(&link->in, link->room);

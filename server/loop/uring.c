@@ -323,8 +323,8 @@ static void on_completion(struct loop_uring *self, uint64_t data, int result, ui
     }
 }
 
-/* As io_uring_submit_and_wait(), to which older versions of liburing cannot add IORING_ENTER_NO_IOWAIT. Without that
- * flag Linux counts the sleep as a wait for the disk. */
+/* Linux counts this sleep as a wait for the disk unless it has IORING_ENTER_NO_IOWAIT. Older versions of liburing
+ * cannot add that flag, so this publishes the submission queue as they do, and makes the call itself. */
 static void submit_and_sleep(struct loop_uring *self)
 {
     struct io_uring_sq *queue = &self->ring.sq;

@@ -25,7 +25,7 @@ int clock_gettime(clockid_t which, struct timespec *now_out)
     return result;
 }
 
-/* NNG 1.12 overwrites the result of an operation that is cancelled after its end. These functions do so with any NNG. */
+/* NNG 1.12 overwrites the result of an operation that is cancelled after its end. These do so with any NNG. */
 static bool as_nng_1_12;
 static _Thread_local const nng_aio *cancelled;
 
