@@ -32,6 +32,8 @@ LABELS = {
     "two_cpus": "every run but the quick one repeats it with the defaults of two CPUs: a WAL thread, and no I/O threads",
     "races": "the long run repeats it under ThreadSanitizer",
     "confined": "the long run repeats it with nodes and commands under the packaged service's system call filter",
+    "arm64": "the long run repeats it with the program for arm64, under qemu-user",
+    "arm64_only": "like arm64, but it does not run with this machine's program",
     "spread": "tests sharding: its nodes get --initial-layout spread",
     "docs": "a program that it starts may read any document",
     "cluster": "waits until all builds are done; a script that uses Cluster has this label by itself",
@@ -57,6 +59,7 @@ class Part(NamedTuple):
     environment: dict[str, str] = {}
     suffix: str = ""  # tells a repetition from the plain test
     on_disk: bool = False  # its C tests, and its tests with the label disk, keep their files on a disk
+    launcher: tuple[str, ...] = ()  # the words before the command of each test
 
     def __str__(self) -> str:
         return "%s %s" % (self.build, self.suffix or "(%s)" % self.only)
@@ -111,6 +114,7 @@ EPOLL = {"DURAMEN_NO_URING": "1"}, "without io_uring"
 TWO_CPUS = {"DURAMEN_CPUS": "2"}, "as on two CPUs"
 LONG = {"DURAMEN_LONG": "1"}  # larger sizes and fresh seeds
 PRODUCTION = {**LONG, "CONFINE_NODES": "1"}  # nodes run under the packaged service's filter
+QEMU = (os.path.join(SOURCE, "tests", "lib", "arm64-run"),)
 RUNS = {
     "quick": [Part("release", "unit fuzz quick", "long")],
     "default": [
@@ -123,7 +127,7 @@ RUNS = {
     ],
     "long": [
         Part("release", "unit stress disk", "", PRODUCTION, on_disk=True),
-        Part("release", "blackbox fuzz", "disk", PRODUCTION),
+        Part("release", "blackbox fuzz", "disk arm64_only", PRODUCTION),
         Part("release", "io epoll", "", *EPOLL),
         Part("release", "io two_cpus", "", *TWO_CPUS, on_disk=True),
         Part("release", "epoll", "", {**EPOLL[0], **TWO_CPUS[0]}, TWO_CPUS[1] + " " + EPOLL[1]),
@@ -131,6 +135,8 @@ RUNS = {
         Part("stress", "races", "", {"TSAN_OPTIONS": "halt_on_error=1"}),
         Part("stress", "stress"),
         Part("dev", "unit fuzz sim", "", LONG),
+        Part("arm64", "unit fuzz", "long search sim", launcher=QEMU),
+        Part("arm64", "arm64 arm64_only", launcher=QEMU),
         Part("bugs", "bank"),
         Part("fuzz", "libfuzzer"),
     ],
@@ -214,7 +220,8 @@ def builds_of(run: str) -> list[str]:
 
 def selected(run: str, build: str, tests: list[Test]) -> list[Test]:
     """Each test once for each part that has it."""
-    return [test._replace(part=part) for part in RUNS[run] if part.build == build for test in tests if part.selects(test.labels)]
+    return [test._replace(part=part, command=test.command and part.launcher + test.command)
+            for part in RUNS[run] if part.build == build for test in tests if part.selects(test.labels)]
 
 
 def never_run(build: str, tests: list[Test]) -> Iterator[str]:
@@ -229,7 +236,8 @@ def never_run(build: str, tests: list[Test]) -> Iterator[str]:
         elif name in seen:
             yield "%s is defined twice, which hides the first" % name
         seen.add(name)
-    yield from _unnamed_suites(tests)
+    if build != "arm64":  # its programs need their launcher
+        yield from _unnamed_suites(tests)
     if build == "release":
         yield from _unregistered_files(tests)
 

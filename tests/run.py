@@ -25,6 +25,7 @@ import functools
 import math
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -46,9 +47,9 @@ CPUS = len(os.sched_getaffinity(0))
 BANK = {"bugs": ["tests/bugs/bank.py"], "sample": ["tests/bugs/bank.py", "--sample"]}  # builds with planted bugs
 # Line numbers are enough for a sanitizer's report, and its checks compile faster as calls.
 CMAKE_FLAGS = ["-DDURAMEN_WERROR=ON", "-DCMAKE_C_FLAGS_DEBUG=-g1 --param=asan-instrumentation-with-call-threshold=0"]
-# what the default run needs of a build
+# what the default run needs of a build, and what the long run needs of the cross build
 TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at"], "sample": ["search_tests"],
-           "dev": ["unit_tests"], "stress": ["stress_tests"]}
+           "dev": ["unit_tests"], "stress": ["stress_tests"], "arm64": ["duramen", "unit_tests"]}
 
 
 def prepare_process() -> None:
@@ -143,8 +144,17 @@ def build_step(build: str, command: list[str], report: Report) -> bool:
     return done.returncode == 0
 
 
+def unpack_arm64_libraries(report: Report) -> bool:
+    if os.uname().machine == "x86_64" and shutil.which("aarch64-linux-gnu-gcc") and shutil.which("qemu-aarch64"):
+        return build_step("arm64", ["tests/lib/arm64-root", "build/arm64-root"], report)
+    report.lines.append("skipped: the arm64 build: it needs Debian on x86-64, and scripts/install-deps arm64")
+    return False
+
+
 def configure(run: str, build: str, report: Report) -> list[Test]:
     """Returns the run's tests of this build."""
+    if build == "arm64" and not unpack_arm64_libraries(report):
+        return []
     command = BANK[build] + ["--configure"] if build in BANK else ["cmake", "--preset", build, *CMAKE_FLAGS]
     return catalog.selected(run, build, catalog.all_tests(build)) if build_step(build, command, report) else []
 
@@ -155,7 +165,8 @@ def compile_tests(run: str, build: str, report: Report) -> list[Test]:
     began = time.monotonic()
     print("== %s: build" % build, flush=True)
     steps = {("default", "sample"): [BANK["sample"] + ["--build-only"]], ("long", "release"): [["tests/releases.py"]]}.get((run, build), [])
-    steps.append(["cmake", "--build", catalog.build_folder(build), *(["--target", *TARGETS[build]] if run == "default" else [])])
+    targets = ["--target", *TARGETS[build]] if run == "default" or build == "arm64" else []
+    steps.append(["cmake", "--build", catalog.build_folder(build), *targets])
     if not all(build_step(build, step, report) for step in steps):
         return []
     report.record_build(build, time.monotonic() - began)

@@ -587,6 +587,12 @@ def run(*args, timeout=300.0, env=None, stdin=None, text=True, program=None):
     return Result(done.returncode, done.stdout.decode("utf-8", "replace") if text else done.stdout, error)
 
 
+def is_for_arm64():
+    """There long double has more digits than on x86-64, in Redis too."""
+    with open(DURAMEN, "rb") as program:
+        return program.read(20)[18] == 0xB7
+
+
 def dump(client, bucket=0):
     """Every key of a bucket with its value and its expiry time (ms since 1970, -1: never)."""
     client.must("SELECT", bucket)

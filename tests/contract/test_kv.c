@@ -15,6 +15,7 @@
 #include "sim/sim_kv.h"
 #include "storage/kv.h"
 #include "storage/kv_check.h"
+#include "tests/lib/address_space.h"
 #include "tests/temp_folder.h"
 
 /* What storage/kv.h promises, on both implementations: CONTRACT(name) is a test of the suite kv_lmdb
@@ -1028,10 +1029,7 @@ Test(kv_lmdb, the_map_fits_into_a_limited_address_space)
     struct store store;
     store_setup(&store, &kv_lmdb);
     store.ops->close(store.kv);
-    struct rlimit limit;
-    getrlimit(RLIMIT_AS, &limit);
-    limit.rlim_cur = 1 << 30;
-    setrlimit(RLIMIT_AS, &limit);
+    limit_address_space(1 << 30);
     store_open(&store);
     struct kv_stats stats;
     store.ops->stats(store.kv, &stats);
@@ -1050,10 +1048,7 @@ Test(kv_lmdb, a_map_that_cannot_grow_is_full_and_the_store_as_before)
     store.config.map_size = 200 << 20;
     store_reopen(&store);
     put_one(&store, 1, key_of(0, "a"), "before", 0);
-    struct rlimit limit;
-    getrlimit(RLIMIT_AS, &limit);
-    limit.rlim_cur = 500 << 20;
-    setrlimit(RLIMIT_AS, &limit);
+    limit_address_space(500 << 20);
     uint8_t *large = calloc(1, 16 << 20);
     cr_assert_not_null(large);
     struct value value = {.bytes = bytes_of(large, 16 << 20), .version = 1};

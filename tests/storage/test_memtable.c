@@ -7,6 +7,7 @@
 #include "base/prng.h"
 #include "base/radix_sort.h"
 #include "storage/memtable.h"
+#include "tests/lib/address_space.h"
 
 static struct bytes key_make(uint8_t *at, uint16_t bucket, const char *text)
 {
@@ -614,11 +615,9 @@ Test(memtable, running_out_of_memory_leaves_it_unchanged)
     struct value value = {.bytes = bytes_of(filler, sizeof filler), .version = 1};
     put_text(memtable, 1, 0, "first", "x");
     unsigned stored = 0;
-    struct rlimit limit, before;
+    struct rlimit before;
     getrlimit(RLIMIT_AS, &before);
-    limit = before;
-    limit.rlim_cur = 256 << 20;
-    setrlimit(RLIMIT_AS, &limit);
+    limit_address_space(256 << 20);
     uint8_t at[64];
     enum err err = OK;
     for (; stored < 1000000 && err == OK; stored++) {

@@ -41,7 +41,7 @@ class Project:
         for name in RUNNER:
             self.write("tests/" + name, "")
             shutil.copyfile(os.path.join(SOURCE, "tests", name), os.path.join(self.root, "tests", name))
-        for name in ("build/bin/cmake", "tests/bugs/bank.py", "tests/releases.py"):
+        for name in ("build/bin/cmake", "tests/bugs/bank.py", "tests/releases.py", "tests/lib/arm64-root"):
             self.write(name, "#!/bin/sh\n")
         self.write("build/bin/ctest", "#!/bin/sh\ncat %s/build/programs.json\n" % self.root)
         self.write("build/release/compile_commands.json", "[]")

@@ -18,7 +18,7 @@ from cluster import Cluster  # noqa: E402
 from lib import Node, check, eventually, labels, main, run, temp_folder  # noqa: E402
 from questions import ask_all  # noqa: E402
 
-TEST_LABELS = ["early"]
+TEST_LABELS = ["early", "arm64"]
 
 GOLDEN = os.path.join(lib.SOURCE, "tests", "golden", "folder")
 
