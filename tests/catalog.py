@@ -136,7 +136,7 @@ RUNS = {
         Part("stress", "races", "", {"TSAN_OPTIONS": "halt_on_error=1"}),
         Part("stress", "stress"),
         Part("dev", "unit fuzz sim", "", LONG),
-        Part("arm64", "unit fuzz", "long search sim native", launcher=QEMU),
+        Part("arm64", "unit fuzz", "long sim native", launcher=QEMU),
         Part("arm64", "arm64 arm64_only", launcher=QEMU),
         Part("bugs", "bank"),
         Part("fuzz", "libfuzzer"),

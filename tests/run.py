@@ -49,7 +49,7 @@ BANK = {"bugs": ["tests/bugs/bank.py"], "sample": ["tests/bugs/bank.py", "--samp
 CMAKE_FLAGS = ["-DDURAMEN_WERROR=ON", "-DCMAKE_C_FLAGS_DEBUG=-g1 --param=asan-instrumentation-with-call-threshold=0"]
 # what the default run needs of a build, and what the long run needs of the cross build
 TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at"], "sample": ["search_tests"],
-           "dev": ["unit_tests"], "stress": ["stress_tests"], "arm64": ["duramen", "unit_tests"]}
+           "dev": ["unit_tests"], "stress": ["stress_tests"], "arm64": ["duramen", "unit_tests", "search_tests"]}
 
 
 def prepare_process() -> None:
