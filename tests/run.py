@@ -48,7 +48,7 @@ BANK = {"bugs": ["tests/bugs/bank.py"], "sample": ["tests/bugs/bank.py", "--samp
 # Line numbers are enough for a sanitizer's report, and its checks compile faster as calls.
 CMAKE_FLAGS = ["-DDURAMEN_WERROR=ON", "-DCMAKE_C_FLAGS_DEBUG=-g1 --param=asan-instrumentation-with-call-threshold=0"]
 # what the default run needs of a build, and what the long run needs of the cross build
-TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at"], "sample": ["search_tests"],
+TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at", "print_s3_endpoint"], "sample": ["search_tests"],
            "dev": ["unit_tests"], "stress": ["stress_tests"], "arm64": ["duramen", "unit_tests", "search_tests"]}
 
 
