@@ -47,6 +47,8 @@ static const struct {
     {"serve|config", "sen|sent|senti|sentin|sentine|sentinel|sentinel-", "sentinel-names"},
     {"serve|config", "red|redi|redis|redis-", "redis-cluster"},
     {"serve|config", "f|fo", "forget-after"},
+    {"backup", "s", "salvage"},
+    {"export|import", "s", "skip-unsupported"},
     {"bench", "m", "memory"},
     {NULL, "m", "mode"},
     {"bench", "b|bu", "busy"},

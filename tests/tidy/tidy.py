@@ -187,7 +187,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
 # Names that documents and comments may use although nothing here is called so.
 NAMES_ELSEWHERE = set(
     "COOP_TASKRUN MSG_PEEK SINGLE_ISSUER nng_stream nni_aio_begin submit_and_wait_timeout "  # the system's, libraries'
-    "--cascade --no-save --pipe "  # flags of other programs
+    "--cascade --grace-period --no-save --pipe "  # flags of other programs
     "size_max snake_case x_internal.h x_internal".split()  # examples of docs/STYLE.md
 )
 
