@@ -41,7 +41,7 @@ def test_http_needs_the_password_everywhere_but_for_health():
         check(node.http("PUT", "/kv/k", b"x")[0] == 401)
         check(node.http("DELETE", "/kv/k")[0] == 401)
         check(node.http("POST", "/publish/c", b"x")[0] == 401)
-        for path in ("/health/live", "/health/ready"):
+        for path in ("/health/live", "/health/ready", "/health/synced"):
             check(node.http("GET", path)[0] == 200, path)
         for headers in (bearer(PASSWORD), basic(PASSWORD), basic(PASSWORD, "")):
             check(node.http("GET", "/status", None, headers)[0] == 200)

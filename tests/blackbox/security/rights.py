@@ -270,9 +270,9 @@ ROUTES = (
     ("POST", "/admin/member/replicas", "+cluster|forget"),
     ("POST", "/admin/leader/transfer", "+cluster|failover"), ("POST", "/admin/move/pause", "+cluster|setslot"),
     ("POST", "/admin/move/resume", "+cluster|setslot"), ("POST", "/admin/move/limit", "+cluster|setslot"),
-    ("POST", "/admin/compact", "+config|set"), ("POST", "/admin/reload", "+config|set"),
+    ("POST", "/admin/drain", "+cluster|forget"), ("POST", "/admin/compact", "+config|set"), ("POST", "/admin/reload", "+config|set"),
     ("GET", "/admin/secret", "+config|get"), ("POST", "/admin/secret/rotate", "+config|set +acl|setuser"),
-    ("GET", "/", ""), ("GET", "/health/live", ""), ("GET", "/health/ready", ""),
+    ("GET", "/", ""), ("GET", "/health/live", ""), ("GET", "/health/ready", ""), ("GET", "/health/synced", ""),
 )
 
 
