@@ -10,10 +10,14 @@
 #include "cli/common/cli.h"
 
 /* A drop shows only as long as a small backup is in the folder, and new writes refill the bucket without bringing the
- * lost keys back. So a drop is recorded in PATH.keep, with a line "bucket NUMBER" for each bucket that shrank. */
+ * lost keys back. So a drop is recorded in PATH.keep, with a line "bucket NUMBER" for each bucket that shrank.
+ * Its line "next TIME POSITION" names the next backup, which retention may remove: the log is kept up to that. */
 
 #define MARK ".keep"
 #define MARK_LINE "bucket "
+#define NEXT_LINE "next "
+
+enum { MARK_SIZE_MAX = 16 * NODE_BUCKETS_MAX };
 
 /* Less than this is no sharp drop in a small bucket, unless the bucket is emptied. */
 enum { SLACK_KEYS = 4, SLACK_BYTES = 1024 };
@@ -39,15 +43,27 @@ static bool has_dropped(const struct bucket_history *bucket, const struct backup
             is_under_half(bucket->least.bytes, here->bytes, SLACK_BYTES));
 }
 
+/* Leaves *next as it is if no line names a backup. */
+static void take_next(struct bytes content, struct backup_moment *next)
+{
+    for (struct bytes line, time; text_line(&content, &line);) {
+        uint64_t time_ms, position;
+        if (text_take_prefix(&line, NEXT_LINE) && text_cut(&line, ' ', &time) &&
+            bytes_decimal(time, INT64_MAX, &time_ms) && bytes_decimal(line, UINT64_MAX, &position))
+            *next = (struct backup_moment){(int64_t)time_ms, position};
+    }
+}
+
 /* Sets `dropped` as the file says. One that names no bucket, or cannot be read, stands for all.
  * False: there is none. */
-static bool read_mark(struct backup_drops *drops, const char *mark)
+static bool read_mark(struct backup_drops *drops, const char *mark, struct backup_moment *next)
 {
-    char content[16 * NODE_BUCKETS_MAX];
+    char content[MARK_SIZE_MAX];
     size_t size = 0;
     bool any = false;
     enum err err = place_get(mark, content, sizeof content, &size);
     if (err == ERR_NOT_FOUND) return false;
+    if (err == OK) take_next(bytes_of(content, size), next);
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++)
         drops->buckets[id].dropped = false;
     for (struct bytes rest = bytes_of(content, err == OK ? size : 0), text;
@@ -63,12 +79,14 @@ static bool read_mark(struct backup_drops *drops, const char *mark)
 }
 
 /* If this fails the backup stays all the same, and the next round tries again. */
-static void write_mark(const struct backup_drops *drops, const char *mark)
+static void write_mark(
+    const struct backup_drops *drops, const char *mark, struct backup_moment next)
 {
     struct buffer text = {0};
     buffer_printf(&text,
         "# `duramen backup --keep` keeps this backup: these buckets shrank sharply after it.\n"
-        "# To let it go, delete the backup and this file.\n");
+        "# To let it go, delete the backup and this file.\n" NEXT_LINE "%lld %llu\n",
+        (long long)next.time_ms, (unsigned long long)next.position);
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
         if (drops->buckets[id].dropped) buffer_printf(&text, MARK_LINE "%u\n", id);
     }
@@ -106,11 +124,12 @@ static bool follow(struct bucket_history *bucket, struct backup_size here)
     return here.keys > 0 && (here.keys > kept.keys || here.bytes > kept.bytes);
 }
 
-bool backup_drops_judge(struct backup_drops *drops, const char *path, bool due)
+bool backup_drops_judge(
+    struct backup_drops *drops, const char *path, bool due, struct backup_moment *next)
 {
     char mark[PATH_MAX + sizeof MARK];
     snprintf(mark, sizeof mark, "%s" MARK, path);
-    bool marked = read_mark(drops, mark);
+    bool marked = read_mark(drops, mark, next);
     const struct backup_bucket *largest = NULL;
     uint32_t buckets = 0;
     for (uint32_t id = 0; id < NODE_BUCKETS_MAX; id++) {
@@ -122,22 +141,17 @@ bool backup_drops_judge(struct backup_drops *drops, const char *path, bool due)
         if (largest == NULL || here->bytes > largest->bytes) largest = here;
     }
     if (largest == NULL) return false;
-    if (!marked) write_mark(drops, mark);
+    if (!marked) write_mark(drops, mark, *next);
     if (!marked || due) warn(path, largest, buckets);
     return true;
 }
 
-void backup_drops_forget(const char *path)
+enum err backup_drops_read_next(const char *mark, struct backup_moment *next_out)
 {
-    char mark[PATH_MAX + sizeof MARK];
-    snprintf(mark, sizeof mark, "%s" MARK, path);
-    (void)!place_remove(mark); /* without its backup it means nothing */
-}
-
-bool backup_drops_has_mark(const char *path)
-{
-    char mark[PATH_MAX + sizeof MARK], first;
+    char content[MARK_SIZE_MAX];
     size_t size;
-    snprintf(mark, sizeof mark, "%s" MARK, path);
-    return place_get(mark, &first, 1, &size) == OK;
+    TRY(place_get(mark, content, sizeof content, &size));
+    *next_out = (struct backup_moment){0};
+    take_next(bytes_of(content, size), next_out);
+    return OK;
 }

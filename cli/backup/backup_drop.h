@@ -1,6 +1,7 @@
 #ifndef CLI_BACKUP_BACKUP_DROP_H
 #define CLI_BACKUP_BACKUP_DROP_H
 
+#include "cli/backup/backup_folder.h"
 #include "storage/archive/backup.h"
 
 /* Finds the backups that `--keep` must not remove, because a bucket shrank sharply after them
@@ -25,10 +26,11 @@ struct backup_drops {
 /* NULL: no memory. Freed with free(). */
 struct backup_drops *backup_drops_new(void);
 /* Returns true if the backup must be kept. Writes PATH.keep for a new drop. Warns for a new drop, and if a kept backup
- * is `due` for removal. */
-bool backup_drops_judge(struct backup_drops *drops, const char *path, bool due);
-/* The backup was removed: removes its PATH.keep, if there is one. */
-void backup_drops_forget(const char *path);
-bool backup_drops_has_mark(const char *path);
+ * is `due` for removal. *next is the next newer backup; if PATH.keep names the one that was next at the time of the
+ * drop, *next becomes that. */
+bool backup_drops_judge(
+    struct backup_drops *drops, const char *path, bool due, struct backup_moment *next);
+/* Reads which backup a .keep file names as the next. Its time is 0 if 0.9.0 or an older release has written the file. */
+enum err backup_drops_read_next(const char *mark, struct backup_moment *next_out) MUST_CHECK;
 
 #endif

@@ -18,7 +18,7 @@ enum { MILLIS_AT = sizeof "duramen-20261226T104833." - 1, CLUSTER_AT = MILLIS_AT
 enum { YEAR_MAX = 9000 }; /* so that there is always a next name of the same length */
 
 static const char *const marker_names[MARKERS] = {
-    "", "idle", "extra", "reading", "sent", "removing"};
+    "", "idle", "extra", "reading", "sent", "removing", "made", "end", "backup.keep"};
 
 void backup_name_print(struct backup_name *name)
 {
@@ -27,10 +27,9 @@ void backup_name_print(struct backup_name *name)
     strftime(name->text, sizeof name->text, STAMP, gmtime_r(&seconds, &parts));
     text_append(name->text, sizeof name->text, ".%03dZ-%s.%s", (int)(name->time_ms % 1000),
         name->cluster, name->is_piece || name->marker != MARKER_NONE ? "" : "backup");
-    if (name->marker != MARKER_NONE) {
-        text_append(name->text, sizeof name->text, "%llu.%s", (unsigned long long)name->to,
-            marker_names[name->marker]);
-    }
+    if (name->marker != MARKER_NONE && name->marker != MARKER_KEEP)
+        text_append(name->text, sizeof name->text, "%llu.", (unsigned long long)name->to);
+    text_append(name->text, sizeof name->text, "%s", marker_names[name->marker]);
     if (!name->is_piece) return;
     text_append(name->text, sizeof name->text, "%llu-%llu%s.log", (unsigned long long)name->from,
         (unsigned long long)name->to, name->has_events ? ".flush" : "");
@@ -76,6 +75,7 @@ bool backup_name_parse(const char *text, struct backup_name *name_out)
         bytes_decimal(from, UINT64_MAX, &name_out->from) &&
         bytes_decimal(to, UINT64_MAX, &name_out->to);
     name_out->has_events = text_take_prefix(&rest, "flush");
+    if (bytes_is_word(from, marker_names[MARKER_KEEP])) name_out->marker = MARKER_KEEP;
     if (text_cut(&from, '.', &to) && bytes_decimal(to, INT64_MAX, &name_out->to)) {
         for (enum marker each = MARKER_IDLE; each < MARKERS; each++) {
             if (bytes_is_word(from, marker_names[each])) name_out->marker = each;
@@ -175,6 +175,12 @@ bool backup_name_is_of(const struct backup_name *name, const char *cluster_id)
     return strncmp(name->text + CLUSTER_AT, cluster_id, DIGITS) == 0;
 }
 
+bool backup_piece_has(const struct backup_name *piece, struct backup_moment moment)
+{
+    return piece->from <= moment.position && moment.position <= piece->to &&
+        (piece->time_ms >= moment.time_ms || piece->to > moment.position);
+}
+
 bool backup_names_have_time(const backup_names *names, int64_t from_ms, int64_t to_ms)
 {
     for (size_t i = 0; i < names->count; i++) {
@@ -192,9 +198,10 @@ bool backup_folder_is_removing(const struct backup_folder *folder, const struct 
     return false;
 }
 
-bool backup_folder_is_extra(const struct backup_folder *folder, const struct backup_name *name)
+bool backup_folder_has_marker(const struct backup_folder *folder, const struct backup_name *name,
+    enum marker kind, uint64_t number)
 {
-    struct backup_name marker = backup_marker(*name, MARKER_EXTRA, 0);
+    struct backup_name marker = backup_marker(*name, kind, number);
     return folder->markers.count > 0 &&
         bsearch(&marker, folder->markers.at, folder->markers.count, sizeof marker, oldest_first) !=
         NULL;
@@ -204,7 +211,8 @@ struct backup_name backup_folder_planned(const struct backup_folder *folder, con
 {
     for (size_t i = 0; i < folder->names.count; i++) {
         const struct backup_name *name = &folder->names.at[i];
-        if (backup_name_is_of(name, cluster_id) && !backup_folder_is_extra(folder, name))
+        if (backup_name_is_of(name, cluster_id) &&
+            !backup_folder_has_marker(folder, name, MARKER_EXTRA, 0))
             return *name;
     }
     return (struct backup_name){0};

@@ -22,6 +22,9 @@ enum marker {
     MARKER_READING, /* a restore reads the full backup of its time, until the time NUMBER */
     MARKER_SENT, /* --after has processed all files up to its time */
     MARKER_REMOVING, /* retention is removing files from its time up to the time NUMBER */
+    MARKER_MADE, /* the full backup of its time was stored, and has the position NUMBER */
+    MARKER_END, /* the log has ended on purpose; its last file has the time NUMBER */
+    MARKER_KEEP, /* the full backup of its time stays (backup_drop.h); the name ends in .backup.keep */
     MARKERS
 };
 
@@ -35,6 +38,12 @@ struct backup_name {
     uint64_t size; /* if the listing has reported it */
 };
 typedef ARRAY(struct backup_name) backup_names;
+
+/* The time in the name of a full backup, and its position. */
+struct backup_moment {
+    int64_t time_ms;
+    uint64_t position;
+};
 
 struct backup_folder {
     backup_names names; /* of full backups that are regular files, the newest first */
@@ -64,11 +73,15 @@ void backup_folder_deinit(struct backup_folder *folder);
 struct backup_name backup_folder_next(
     const struct backup_folder *folder, int64_t now_ms, const char *cluster_id);
 bool backup_name_is_of(const struct backup_name *name, const char *cluster_id);
+/* Whether the log segment reaches the full backup's position, and was not cut before that backup. */
+bool backup_piece_has(const struct backup_name *piece, struct backup_moment moment);
 /* Whether one of the names has a time from `from_ms` to `to_ms`, both included. */
 bool backup_names_have_time(const backup_names *names, int64_t from_ms, int64_t to_ms);
 /* Whether a MARKER_REMOVING covers the time of this file. */
 bool backup_folder_is_removing(const struct backup_folder *folder, const struct backup_name *name);
-bool backup_folder_is_extra(const struct backup_folder *folder, const struct backup_name *name);
+/* Whether the full backup `name` has this marker. */
+bool backup_folder_has_marker(const struct backup_folder *folder, const struct backup_name *name,
+    enum marker kind, uint64_t number);
 /* Returns the cluster's newest full backup that was planned; its time is 0 if there is none. */
 struct backup_name backup_folder_planned(
     const struct backup_folder *folder, const char *cluster_id);

@@ -137,6 +137,16 @@ static bool follows_scheduled(const struct round *round)
                                 : getxattr(path.text, SCHEDULED_ATTRIBUTE, NULL, 0) >= 0;
 }
 
+/* Whether one of the names is of the round's cluster, and of this kind. */
+static bool has_any(const struct round *round, const backup_names *names, enum marker kind)
+{
+    for (size_t i = 0; i < names->count; i++) {
+        if (names->at[i].marker == kind && backup_name_is_of(&names->at[i], round->info.cluster_id))
+            return true;
+    }
+    return false;
+}
+
 /* A single backup without retention, beside a schedule or the log of a continuous backup. */
 static bool is_manual(const struct round *round)
 {
@@ -144,10 +154,7 @@ static bool is_manual(const struct round *round)
     struct flock lock = {.l_type = F_WRLCK};
     if (round->fd >= 0 && fcntl(round->fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK)
         return true;
-    for (size_t i = 0; i < round->older.pieces.count; i++) {
-        if (backup_name_is_of(&round->older.pieces.at[i], round->info.cluster_id)) return true;
-    }
-    return follows_scheduled(round);
+    return has_any(round, &round->older.pieces, MARKER_NONE) || follows_scheduled(round);
 }
 
 static bool is_extra(const struct round *round, int64_t began_ms)
@@ -166,6 +173,16 @@ static void mark_extra(const struct round *round)
         round->name.text, place_reason(round->dir));
 }
 
+/* The marker lets `verify` notice the backup's loss, and the backup is as good without it. A directory that has no log
+ * gets none, because scripts count its files. */
+static void mark_made(const struct round *round)
+{
+    struct backup_name marker = backup_marker(round->name, MARKER_MADE, round->info.position);
+    if (round->input->continuous || has_any(round, &round->older.pieces, MARKER_NONE) ||
+        has_any(round, &round->older.markers, MARKER_MADE))
+        (void)!place_mark(round->dir, marker, NULL);
+}
+
 static bool give_name(struct round *round, struct partial *partial, int64_t began_ms)
 {
     enum { NOTED_MS = 1000 };
@@ -180,6 +197,7 @@ static bool give_name(struct round *round, struct partial *partial, int64_t bega
     if (partial->fd >= 0 && is_scheduled(round->input))
         (void)fsetxattr(partial->fd, SCHEDULED_ATTRIBUTE, "yes", 3, 0);
     if (is_extra(round, began_ms)) mark_extra(round);
+    mark_made(round);
     const struct backup_name *last = round->older.names.at;
     if (name.time_ms - began_ms > NOTED_MS) {
         cli_complain("the clock is behind the time in the name of %s, so the new backup is named "

@@ -28,7 +28,15 @@ enum err chain_open(struct chain *chain, const char *place, const struct encrypt
         chain->own_key.memo = &chain->memo;
         chain->key = &chain->own_key;
     }
-    enum err err = backup_folder_init(&chain->all, chain->place);
+    return chain_list(chain);
+}
+
+enum err chain_list(struct chain *chain)
+{
+    const char *place = chain->place;
+    backup_folder_deinit(&chain->all);
+    chain->all = (struct backup_folder){0};
+    enum err err = backup_folder_init(&chain->all, place);
     return err == OK ? OK
                      : EXPLAIN(chain, err, "%s cannot be listed: %s", place, place_reason(place));
 }
@@ -152,13 +160,16 @@ struct piece_reading {
 };
 
 void chain_put_link(struct buffer *out, const struct backup_name *name,
-    const struct backup_name *previous, const struct backup_name *base)
+    const struct backup_name *previous, const struct backup_name *base, int64_t idle_ms)
 {
     codec_put_u64(out, (uint64_t)name->time_ms);
     codec_put_u64(out, name->from);
     codec_put_bytes(out, bytes_of_text(previous->text));
     codec_put_u8(out, 0);
     codec_put_bytes(out, bytes_of_text(base->text));
+    if (base->text[0] == '\0') return; /* 0.9.0 would take any further byte for a name */
+    codec_put_u8(out, 0);
+    codec_put_u64(out, (uint64_t)idle_ms);
 }
 
 static bool take_name(struct bytes bytes, struct backup_name *name_out)
@@ -172,13 +183,14 @@ static void take_link(struct piece_reading *reading, struct codec_reader in)
 {
     const struct backup_name *name = reading->name;
     struct chain_link *link = &reading->chain->link;
-    struct bytes previous;
+    struct bytes previous, base;
     bool fits = codec_get_u64(&in) == (uint64_t)name->time_ms && codec_get_u64(&in) == name->from &&
         point_position(&reading->end) == name->to;
     reading->states_base = text_cut(&in.rest, 0, &previous);
+    if (text_cut(&in.rest, 0, &base)) link->idle_ms = (int64_t)codec_get_u64(&in);
     reading->fits_name =
-        fits && take_name(previous, &link->previous) && take_name(in.rest, &link->base);
-    link->had_base = in.rest.size > 0;
+        fits && take_name(previous, &link->previous) && take_name(base, &link->base);
+    link->had_base = base.size > 0;
     reading->has_link = true;
 }
 

@@ -29,6 +29,7 @@ struct chain_link {
     struct backup_name
         base; /* the writer's last full backup; an empty text if it had none, or was of 0.8.0 */
     bool had_base;
+    int64_t idle_ms; /* the time of the idle marker before the segment; 0: none, or not stated */
     int64_t first_event_ms, last_event_ms; /* of its flushes and drops; 0: it has none */
 };
 
@@ -56,6 +57,8 @@ struct chain {
 /* Lists the files at the location `place`. */
 enum err chain_open(
     struct chain *chain, const char *place, const struct encryption_key *key) MUST_CHECK;
+/* Lists them again. chain_select() must follow. */
+enum err chain_list(struct chain *chain) MUST_CHECK;
 void chain_close(struct chain *chain);
 /* Takes the files whose names have the first digits of this id. ERR_NOMEM. */
 enum err chain_select(struct chain *chain, const char *cluster_id) MUST_CHECK;
@@ -70,7 +73,7 @@ enum err chain_read_piece(
     struct chain *chain, const struct backup_name *name, bool follows) MUST_CHECK;
 /* Appends the content of a log segment's first block. */
 void chain_put_link(struct buffer *out, const struct backup_name *name,
-    const struct backup_name *previous, const struct backup_name *base);
+    const struct backup_name *previous, const struct backup_name *base, int64_t idle_ms);
 /* Explains that the log from the position `reached` up to this segment's end is missing. Returns ERR_GAP. */
 enum err chain_explain_missing(
     struct chain *chain, const struct backup_name *name, uint64_t reached);

@@ -157,8 +157,36 @@ static void end_idle_time(struct shipper *self)
     self->idle_entries.size = 0;
 }
 
+/* Brings the idle marker up to date, unless it or the last piece is newer than `time_ms`. */
+static enum err mark_idle(struct shipper *self, int64_t time_ms)
+{
+    struct backup_name name = self->last;
+    int64_t stored_ms = self->idle.time_ms > name.time_ms ? self->idle.time_ms : name.time_ms;
+    if (name.text[0] == '\0' || stored_ms >= time_ms || stored_ms >= self->reached_ms) return OK;
+    name.time_ms = self->reached_ms;
+    if (place_mark(self->place, backup_marker(name, MARKER_IDLE, name.to), &self->idle) == OK)
+        return OK;
+    (void)place_unwritable(self->place);
+    return note_unwritable(self);
+}
+
+/* The marker lets `verify` tell this gap from lost pieces. The log goes on even if it cannot be stored. */
+static void mark_end(const struct shipper *self)
+{
+    char cluster_id[sizeof self->series->cluster_id];
+    struct backup_name name = {.time_ms = cli_wall_ms()};
+    int64_t last_ms = self->idle.text[0] != '\0' ? self->idle.time_ms : self->last.time_ms;
+    if (last_ms == 0 && self->chain.own.names.count == 0) return;
+    if (name.time_ms <= last_ms) name.time_ms = last_ms + 1;
+    bytes_hex(
+        bytes_of(self->cut.header.cluster_id, sizeof self->cut.header.cluster_id), cluster_id);
+    memcpy(name.cluster, cluster_id, sizeof name.cluster - 1);
+    (void)!place_mark(self->place, backup_marker(name, MARKER_END, (uint64_t)last_ms), NULL);
+}
+
 static bool begin_anew(struct shipper *self)
 {
+    mark_end(self);
     end_idle_time(self);
     self->last.text[0] = self->base.text[0] = '\0';
     self->has_base = self->child_counts = false;
@@ -186,6 +214,7 @@ static bool resume(struct shipper *self, const char *cluster_id)
 {
     struct chain *chain = &self->chain;
     end_idle_time(self);
+    self->last = (struct backup_name){0};
     chain_close(chain);
     if (chain_open(chain, self->place, self->series->input->key) != OK ||
         chain_select(chain, cluster_id) != OK)
@@ -201,6 +230,12 @@ static bool resume(struct shipper *self, const char *cluster_id)
     self->base = self->has_base ? *chain->own.names.at : (struct backup_name){0};
     self->last = chain->own.pieces.at[chain->own.pieces.count - 1];
     self->reached_ms = self->last.time_ms;
+    for (size_t i = 0; i < chain->own.markers.count; i++) {
+        const struct backup_name *idle = &chain->own.markers.at[i];
+        if (idle->marker == MARKER_IDLE && idle->to == self->last.to &&
+            idle->time_ms > self->last.time_ms)
+            self->idle = *idle;
+    }
     enum err err = chain_read_piece(chain, &self->last, false);
     if (err == OK && point_is_of(&chain->point, &self->cut.header)) {
         fprintf(stderr, "the log continues from %s\n", time_text(self->last.time_ms).text);
@@ -247,7 +282,7 @@ static const char *name_piece(struct shipper *self, struct backup_name *name, bo
 /* An upload in parts needs its name before all entries are known, so that says that it may have events. */
 static enum err open_piece(struct shipper *self, struct piece_writer *piece)
 {
-    struct buffer link = BUFFER_ON_STACK(2 * (sizeof(uint64_t) + BACKUP_NAME_SIZE));
+    struct buffer link = BUFFER_ON_STACK(3 * sizeof(uint64_t) + 2 * BACKUP_NAME_SIZE);
     struct backup_header header = self->cut.header;
     struct backup_name early = piece->name;
     bool is_file = !s3_is_url(self->place);
@@ -262,7 +297,9 @@ static enum err open_piece(struct shipper *self, struct piece_writer *piece)
         .upload = is_file ? NULL : &piece->upload,
         .name = piece->upload.url,
         .key = self->chain.key};
-    chain_put_link(&link, &piece->name, &self->last, &self->base);
+    /* else the last idle seconds show as a gap */
+    (void)mark_idle(self, piece->name.time_ms - CHAIN_GAP_MS);
+    chain_put_link(&link, &piece->name, &self->last, &self->base, self->idle.time_ms);
     TRY(backup_writer_begin(&piece->file, &header, self->cut.ranges, &piece->out));
     TRY(write_block(piece, buffer_view(&link)));
     return self->idle_entries.size > 0 ? write_block(piece, buffer_view(&self->idle_entries)) : OK;
@@ -359,19 +396,6 @@ static enum err write_piece(struct shipper *self, struct piece_writer *piece)
     return piece->is_open ? finish_piece(self, piece) : OK;
 }
 
-/* Brings the idle marker up to date, unless it or the last piece is newer than `time_ms`. */
-static enum err mark_idle(struct shipper *self, int64_t time_ms)
-{
-    struct backup_name name = self->last;
-    int64_t stored_ms = self->idle.time_ms > name.time_ms ? self->idle.time_ms : name.time_ms;
-    if (name.text[0] == '\0' || stored_ms >= time_ms || stored_ms >= self->reached_ms) return OK;
-    name.time_ms = self->reached_ms;
-    if (place_mark(self->place, backup_marker(name, MARKER_IDLE, name.to), &self->idle) == OK)
-        return OK;
-    (void)place_unwritable(self->place);
-    return note_unwritable(self);
-}
-
 /* Stores the log up to the cut. ERR_REPLIED: it has complained. */
 static enum err store_piece(struct shipper *self, int64_t time_ms)
 {
@@ -391,7 +415,6 @@ static enum err store_piece(struct shipper *self, int64_t time_ms)
     /* names sort in the order of writing, and a piece has all entries up to its cut */
     ASSERT(piece.name.time_ms > self->last.time_ms);
     ASSERT(point_position(&self->fetched) == piece.name.to);
-    (void)mark_idle(self, time_ms - CHAIN_GAP_MS); /* else the last idle seconds show as a gap */
     end_idle_time(self);
     offsite_add(&self->offsite, &piece.name);
     self->last = piece.name;
@@ -526,6 +549,11 @@ static void catch_signals(void)
 /* Ends the child and waits for --after. Returns the exit code. */
 static int stop_shipping(struct shipper *self)
 {
+    /* no later piece names the last one, so a marker must show its loss; the piece is as good without */
+    if (!self->is_stalled && self->last.text[0] != '\0' && self->idle.text[0] == '\0')
+        (void)!place_mark(
+            self->place, backup_marker(self->last, MARKER_IDLE, self->last.to), &self->idle);
+    end_idle_time(self);
     if (self->child > 0 && kill(self->child, SIGTERM) == 0) waitpid(self->child, NULL, 0);
     while (offsite_poll(&self->offsite)) /* until the alarm */
         usleep(SHELL_POLL_US);

@@ -109,7 +109,7 @@ static bool has_backups(const char *path)
     struct backup_folder folder = {0};
     snprintf(identity, sizeof identity, "%s/identity", path);
     bool has = access(identity, F_OK) != 0 && backup_folder_init(&folder, path) == OK &&
-        folder.names.count + folder.pieces.count > 0;
+        folder.names.count + folder.pieces.count + folder.markers.count > 0;
     backup_folder_deinit(&folder);
     return has;
 }
@@ -135,6 +135,11 @@ static int open_place(struct restore_input *input, int64_t time_ms)
             "%s has log segments, but its full backup is missing; put that back, or wait until it "
             "is made",
             input->file);
+    for (size_t i = chain->all.markers.count; i-- > 0;) {
+        struct backup_name lost = backup_marker(chain->all.markers.at[i], MARKER_NONE, 0);
+        if (chain->all.markers.at[i].marker == MARKER_MADE)
+            return cli_error(CLI_DAMAGED, "%s is missing; put it back", chain_path(chain, &lost));
+    }
     return cli_error(CLI_FAILED,
         "%s has no backups; name a file that `duramen backup` has written, or its --dir",
         input->file);

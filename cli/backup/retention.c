@@ -7,10 +7,15 @@
 
 /* Removes old backups (docs/decisions/0076-backups-are-removed-only-on-proof.md). A full backup is due only if it and
  * enough newer ones for --keep and --retain were read whole in this very run, and are of one cluster. The last one
- * before a sharp drop in size stays (backup_drop.h), and so does one that a restore holds (hold.h). */
+ * before a sharp drop in size stays (backup_drop.h), and so does one that a restore holds (hold.h).
+ *
+ * `verify` tells a removal from a loss by the order of the steps: the `removing` marker; the backups, oldest first and
+ * each after its .keep file; an `end` marker wherever log stays before log that goes; the log; the other markers. */
 
 struct fate {
     uint64_t position; /* 0: the backup could not be read */
+    struct backup_moment
+        next; /* if the backup stays although it is old, so does its log up to this one */
     bool is_due, is_removed;
 };
 
@@ -23,6 +28,7 @@ struct retention {
     bool has_enough; /* these satisfy --keep and --retain */
     /* The log segments that are due but not yet removed. This list reuses the array of chain.own.pieces. */
     backup_names due_log;
+    backup_names due_markers; /* likewise */
 };
 
 static bool is_good(struct retention *self, const char *path, struct fate *fate)
@@ -43,7 +49,7 @@ static bool is_good(struct retention *self, const char *path, struct fate *fate)
 static bool is_planned(struct retention *self, const struct backup_name *name, bool is_fresh)
 {
     const struct series *series = self->series;
-    if (backup_folder_is_extra(&self->chain.own, name)) return false;
+    if (backup_folder_has_marker(&self->chain.own, name, MARKER_EXTRA, 0)) return false;
     if (is_fresh) return !series->is_extra;
     if (series->own_ms == 0 || name->time_ms <= series->own_ms) return true;
     /* without the marker, only this run knows */
@@ -65,6 +71,7 @@ static bool find_due(struct retention *self, const struct backup_name *fresh, js
     const struct backup_input *input = self->series->input;
     bool has_span = input->retain_ms == 0;
     int64_t now_ms = cli_wall_ms();
+    struct backup_moment next = {0};
     for (size_t i = 0, planned = 0; i < self->chain.own.names.count; i++) {
         const struct backup_name *name = &self->chain.own.names.at[i];
         const char *path = chain_path(&self->chain, name);
@@ -75,7 +82,9 @@ static bool find_due(struct retention *self, const struct backup_name *fresh, js
         }
         /* this machine's clock may have jumped ahead of the cluster's */
         if (is_fresh && self->drops->now_ms < now_ms) now_ms = self->drops->now_ms;
-        if (backup_drops_judge(self->drops, path, self->has_enough)) {
+        self->fates[i].next = next;
+        next = (struct backup_moment){name->time_ms, self->fates[i].position};
+        if (backup_drops_judge(self->drops, path, self->has_enough, &self->fates[i].next)) {
             json_array_append_new(kept, result_text(path));
         } else {
             self->fates[i].is_due = self->has_enough;
@@ -120,7 +129,8 @@ static bool is_settled(const struct retention *self, const struct backup_name *m
     if (marker->time_ms >= oldest_ms)
         return backup_names_have_time(backups, marker->time_ms, marker->time_ms);
     return self->has_enough && end_ms <= oldest_ms &&
-        !backup_names_have_time(&self->due_log, marker->time_ms, end_ms - 1);
+        !backup_names_have_time(&self->due_log, marker->time_ms, end_ms - 1) &&
+        !backup_names_have_time(&self->due_markers, marker->time_ms, end_ms - 1);
 }
 
 /* A marker's object lock may outlast the log; a later round then removes the marker. */
@@ -141,13 +151,15 @@ static bool remove_backups(struct retention *self, json_t *removed)
         if (!self->fates[i].is_due) continue;
         mark_removal(self, name);
         enum err err = hold_check(self->chain.place, name);
+        struct backup_name keep = backup_marker(*name, MARKER_KEEP, 0);
+        if (err == OK && backup_folder_has_marker(&self->chain.own, name, MARKER_KEEP, 0))
+            err = place_remove(backup_path(self->chain.place, &keep).text);
         if (err == OK) err = place_remove(path);
         if (err != OK) {
             self->oldest = i;
             return explain_stay(path, err);
         }
         self->fates[i].is_removed = true;
-        backup_drops_forget(path);
         json_array_insert_new(removed, 0, result_text(path));
     }
     return true;
@@ -203,31 +215,65 @@ static bool precedes(const struct retention *self, const struct backup_name *pie
         piece->to <= self->fates[index].position;
 }
 
-/* Whether the piece has the moment of a backup that is removed, or of one that stays. */
-static bool has_moment(const struct retention *self, const struct backup_name *piece,
+/* Returns the newest backup, of the removed ones or of the others, whose moment is in the piece. NULL: none. */
+static const struct fate *find_moment(const struct retention *self, const struct backup_name *piece,
     int64_t after_ms, bool of_removed)
 {
     for (size_t i = 0; i < self->chain.own.names.count; i++) {
-        const struct backup_name *name = &self->chain.own.names.at[i];
         const struct fate *fate = &self->fates[i];
-        if (fate->is_removed != of_removed || precedes(self, piece, i)) continue;
-        if (fate->position != 0 ? piece->from <= fate->position && fate->position <= piece->to
-                                : after_ms < name->time_ms && name->time_ms <= piece->time_ms)
-            return true;
+        struct backup_moment moment = {self->chain.own.names.at[i].time_ms, fate->position};
+        if (fate->is_removed != of_removed) continue;
+        if (fate->position != 0 ? backup_piece_has(piece, moment)
+                                : after_ms < moment.time_ms && moment.time_ms <= piece->time_ms)
+            return fate;
     }
-    return false;
+    return NULL;
 }
 
-/* `has_log`: the piece before the marker stays. */
+/* What stays of the log, as far as remove_log() has come. */
+struct kept_log {
+    const struct fate *keeper; /* the backup that needs the next piece */
+    struct backup_name last; /* the last piece that stays */
+    int64_t end_ms; /* of the last `end` marker that stays */
+};
+
+/* An `end` marker stays if it is the first one after a file that stays. If the keeper's log is lost, its `idle` markers
+ * are the evidence. */
 static bool needs_marker(
-    const struct retention *self, const struct backup_name *marker, bool has_log)
+    const struct retention *self, const struct backup_name *marker, const struct kept_log *log)
 {
-    if (marker->marker == MARKER_IDLE) return has_log;
+    struct backup_moment kept = {log->last.time_ms, log->last.to};
     for (size_t i = 0; i < self->chain.own.names.count; i++) {
-        if (self->chain.own.names.at[i].time_ms == marker->time_ms && !self->fates[i].is_removed)
-            return true;
+        int64_t time_ms = self->chain.own.names.at[i].time_ms;
+        if (self->fates[i].is_removed || time_ms > marker->time_ms) continue;
+        if (marker->marker != MARKER_IDLE && time_ms == marker->time_ms) return true;
+        if (time_ms > kept.time_ms) kept.time_ms = time_ms;
+        if (self->fates[i].position > kept.position) kept.position = self->fates[i].position;
     }
-    return marker->marker == MARKER_SENT;
+    if (marker->marker == MARKER_IDLE) return log->keeper != NULL || marker->to <= kept.position;
+    if (marker->marker == MARKER_END) return kept.time_ms > log->end_ms;
+    return marker->marker == MARKER_SENT || marker->marker == MARKER_KEEP;
+}
+
+/* Moves on from the piece `before` to the next one, and returns whether that stays. */
+static bool keeps_piece(const struct retention *self, struct kept_log *log,
+    const struct backup_name *before, const struct backup_name *piece)
+{
+    const struct fate *begun = find_moment(self, piece, before->time_ms, false);
+    bool continues = piece->from <= before->to;
+    if (begun != NULL || !continues) log->keeper = begun;
+    if (log->keeper == NULL) {
+        /* the marker may exist already, and the .keep file says where the log ends, too */
+        struct backup_name end = backup_marker(*before, MARKER_END, (uint64_t)before->time_ms);
+        if (continues && before->time_ms == log->last.time_ms)
+            (void)!place_mark(self->chain.place, end, NULL);
+        return false;
+    }
+    log->last = *piece;
+    if (backup_piece_has(piece, log->keeper->next) ||
+        (begun == NULL && find_moment(self, piece, before->time_ms, true) != NULL))
+        log->keeper = NULL;
+    return true;
 }
 
 /* An older backup that stays for another reason keeps its log up to the next one. The names that are due are moved to
@@ -236,32 +282,37 @@ static bool remove_log(struct retention *self)
 {
     backup_names *pieces = &self->chain.own.pieces, *markers = &self->chain.own.markers;
     int64_t oldest_ms = self->chain.own.names.at[self->oldest].time_ms;
+    struct kept_log log = {0};
     struct backup_name before = {0};
-    bool is_needed = false, stays = false;
-    size_t due = 0, markers_due = 0;
-    for (size_t i = 0, k = 0;; i++) {
+    size_t due = 0, markers_due = 0, k = 0;
+    for (size_t i = 0;; i++) {
         bool is_old = i < pieces->count && precedes(self, &pieces->at[i], self->oldest);
         for (; k < markers->count &&
             markers->at[k].time_ms < (is_old ? pieces->at[i].time_ms : oldest_ms);
             k++) {
-            if (!needs_marker(self, &markers->at[k], stays))
+            if (!needs_marker(self, &markers->at[k], &log)) {
                 markers->at[markers_due++] = markers->at[k];
+            } else if (markers->at[k].marker == MARKER_END) {
+                log.end_ms = markers->at[k].time_ms;
+            }
         }
         if (!is_old) break;
-        const struct backup_name *piece = &pieces->at[i];
-        bool begins = has_moment(self, piece, before.time_ms, false);
-        stays = begins || (is_needed && piece->from <= before.to);
-        is_needed = begins || (stays && !has_moment(self, piece, before.time_ms, true));
-        before = *piece;
+        bool stays = keeps_piece(self, &log, &before, &pieces->at[i]);
+        before = pieces->at[i];
         if (!stays) pieces->at[due++] = before;
     }
+    /* a directory without log has only its backups, because scripts count the files */
+    for (; k < markers->count && due == pieces->count && !self->series->input->continuous; k++) {
+        if (markers->at[k].marker == MARKER_MADE) markers->at[markers_due++] = markers->at[k];
+    }
     self->due_log = (backup_names){.at = pieces->at, .count = due};
+    self->due_markers = (backup_names){.at = markers->at, .count = markers_due};
     size_t unmarked = 0;
     while (unmarked < due && backup_folder_is_removing(&self->chain.own, &pieces->at[unmarked]))
         unmarked++;
     if (unmarked < due) mark_removal(self, &pieces->at[unmarked]);
-    return remove_files(&self->chain, &self->due_log) &&
-        remove_files(&self->chain, &(backup_names){.at = markers->at, .count = markers_due});
+    bool log_done = remove_files(&self->chain, &self->due_log);
+    return remove_files(&self->chain, &self->due_markers) && log_done;
 }
 
 bool backup_remove_old(const struct series *series, const char *dir,

@@ -85,17 +85,16 @@ def test_a_kill_leaves_a_sound_store_behind_a_backup_from_before_a_drop() -> Non
         states = states_of_a_round(node, s3)
         check(len(stored(s3, "keep")) == 1, list(s3.objects))
         whole, segments = s3.objects, stored(s3, "log")
-        # only the next segment shows that one is missing
-        for lost in segments[segments.index(kept[1]):-1]:
+        for lost in segments[segments.index(kept[1]):]:
             must_miss(s3, whole, lost)
         for state in [*states, whole]:
-            for lost in kept:
+            for lost in [*kept, segments[-1]]:
                 must_miss(s3, state, lost)
             s3.objects = state
             must("verify", PLACE, says="sound")
             duramen(node, "backup", "--dir", PLACE, "--keep", 1)
             must("verify", PLACE, says="sound")
-            check(set(segments) <= set(s3.objects) and not stored(s3, "removing"), list(s3.objects))
+            check(stored(s3, "log") == segments and not stored(s3, "removing"), list(s3.objects))
 
 
 @labels("long")
