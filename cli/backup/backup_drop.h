@@ -30,7 +30,7 @@ struct backup_drops *backup_drops_new(void);
  * drop, *next becomes that. */
 bool backup_drops_judge(
     struct backup_drops *drops, const char *path, bool due, struct backup_moment *next);
-/* Reads which backup a .keep file names as the next. Its time is 0 if 0.9.0 or an older release has written the file. */
+/* Reads which backup a .keep file names as the next. Its time is 0 in a file of 0.9.0 or an older release. */
 enum err backup_drops_read_next(const char *mark, struct backup_moment *next_out) MUST_CHECK;
 
 #endif

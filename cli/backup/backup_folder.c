@@ -18,7 +18,7 @@ enum { MILLIS_AT = sizeof "duramen-20261226T104833." - 1, CLUSTER_AT = MILLIS_AT
 enum { YEAR_MAX = 9000 }; /* so that there is always a next name of the same length */
 
 static const char *const marker_names[MARKERS] = {
-    "", "idle", "extra", "reading", "sent", "removing", "made", "end", "backup.keep"};
+    "", "idle", "extra", "reading", "sent", "removing", "made", "end", "unkept", "backup.keep"};
 
 void backup_name_print(struct backup_name *name)
 {

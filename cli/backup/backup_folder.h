@@ -24,6 +24,7 @@ enum marker {
     MARKER_REMOVING, /* retention is removing files from its time up to the time NUMBER */
     MARKER_MADE, /* the full backup of its time was stored, and has the position NUMBER */
     MARKER_END, /* the log has ended on purpose; its last file has the time NUMBER */
+    MARKER_UNKEPT, /* retention has removed the .keep file of the full backup of its time */
     MARKER_KEEP, /* the full backup of its time stays (backup_drop.h); the name ends in .backup.keep */
     MARKERS
 };

@@ -28,7 +28,7 @@ struct event {
 
 struct base {
     struct chain_base head;
-    bool is_made, is_kept; /* it has these markers */
+    bool is_made, is_kept, is_unkept; /* it has these markers */
     struct backup_moment next; /* as its .keep file says; zero: unknown */
 };
 
@@ -227,6 +227,7 @@ static void read_bases(struct survey *survey)
         if (err != OK || !verify_base(survey, name)) continue;
         base.is_made = backup_folder_has_marker(&chain->own, name, MARKER_MADE, base.head.position);
         base.is_kept = backup_folder_has_marker(&chain->own, name, MARKER_KEEP, 0);
+        base.is_unkept = backup_folder_has_marker(&chain->own, name, MARKER_UNKEPT, 0);
         if (base.is_kept) base.next = read_keep(survey, backup_marker(*name, MARKER_KEEP, 0));
         survey->bases.at[survey->bases.count++] = base;
     }
@@ -237,7 +238,7 @@ static bool retention_has_reached(const struct survey *survey, int64_t time_ms)
 {
     for (size_t i = 0; i < survey->bases.count; i++) {
         const struct base *base = &survey->bases.at[i];
-        if (base->head.name->time_ms < time_ms && !base->is_kept) return false;
+        if (base->head.name->time_ms < time_ms && !base->is_kept && !base->is_unkept) return false;
     }
     return backup_names_have_time(&survey->chain->own.names, time_ms, INT64_MAX);
 }
@@ -283,8 +284,8 @@ static void report_lost_base(struct survey *survey)
     survey->orphan = NULL;
 }
 
-/* Retention has cut the log off here. The pieces before that need no full backup, unless it has a .keep file: a user may
- * have deleted both, and 0.8.0 writes no marker, and removes the newest piece first. */
+/* Retention has cut the log off here. The pieces before that need no full backup, unless it has a .keep file: a user
+ * may have deleted both, and 0.8.0 writes no marker, and removes the newest piece first. */
 static void excuse_lost_base(struct survey *survey)
 {
     if (!backup_folder_has_marker(&survey->chain->own, &survey->lost, MARKER_KEEP, 0))
@@ -340,7 +341,8 @@ static bool is_needed(const struct survey *survey, const struct backup_name *mad
     return !may_be_removed || !retention_has_reached(survey, made->time_ms);
 }
 
-/* A marker may name a backup that no piece names. 0.9.0 removed a .keep file after its backup, so that proves nothing. */
+/* A marker may name a backup that no piece names. A .keep file of 0.9.0 proves nothing, since that release removes it
+ * after its backup. */
 static void check_marked_backups(struct survey *survey)
 {
     struct chain *chain = survey->chain;

@@ -282,7 +282,8 @@ static const char *name_piece(struct shipper *self, struct backup_name *name, bo
 /* An upload in parts needs its name before all entries are known, so that says that it may have events. */
 static enum err open_piece(struct shipper *self, struct piece_writer *piece)
 {
-    struct buffer link = BUFFER_ON_STACK(3 * sizeof(uint64_t) + 2 * BACKUP_NAME_SIZE);
+    struct buffer link =
+        BUFFER_ON_STACK(2 * (sizeof(uint64_t) + BACKUP_NAME_SIZE) + sizeof(int64_t));
     struct backup_header header = self->cut.header;
     struct backup_name early = piece->name;
     bool is_file = !s3_is_url(self->place);
@@ -550,9 +551,9 @@ static void catch_signals(void)
 static int stop_shipping(struct shipper *self)
 {
     /* no later piece names the last one, so a marker must show its loss; the piece is as good without */
+    struct backup_name idle = backup_marker(self->last, MARKER_IDLE, self->last.to);
     if (!self->is_stalled && self->last.text[0] != '\0' && self->idle.text[0] == '\0')
-        (void)!place_mark(
-            self->place, backup_marker(self->last, MARKER_IDLE, self->last.to), &self->idle);
+        (void)!place_mark(self->place, idle, &self->idle);
     end_idle_time(self);
     if (self->child > 0 && kill(self->child, SIGTERM) == 0) waitpid(self->child, NULL, 0);
     while (offsite_poll(&self->offsite)) /* until the alarm */

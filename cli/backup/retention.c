@@ -142,6 +142,23 @@ static void unmark_removals(struct retention *self)
     }
 }
 
+/* A .keep file without its backup would show a loss, so it goes first. Meanwhile an `unkept` marker explains why later
+ * backups may be gone before this one. A full store may refuse that marker; a later round removes a leftover. */
+static enum err remove_backup(const struct chain *chain, const struct backup_name *name)
+{
+    struct backup_name keep = backup_marker(*name, MARKER_KEEP, 0);
+    struct backup_name unkept = backup_marker(*name, MARKER_UNKEPT, 0);
+    bool was_kept = backup_folder_has_marker(&chain->own, name, MARKER_KEEP, 0);
+    TRY(hold_check(chain->place, name));
+    if (was_kept) {
+        (void)!place_mark(chain->place, unkept, NULL);
+        TRY(place_remove(backup_path(chain->place, &keep).text));
+    }
+    TRY(place_remove(backup_path(chain->place, name).text));
+    if (was_kept) (void)!place_remove(backup_path(chain->place, &unkept).text);
+    return OK;
+}
+
 /* The oldest go first, and the first that must stay keeps all later ones. */
 static bool remove_backups(struct retention *self, json_t *removed)
 {
@@ -150,11 +167,7 @@ static bool remove_backups(struct retention *self, json_t *removed)
         const char *path = chain_path(&self->chain, name);
         if (!self->fates[i].is_due) continue;
         mark_removal(self, name);
-        enum err err = hold_check(self->chain.place, name);
-        struct backup_name keep = backup_marker(*name, MARKER_KEEP, 0);
-        if (err == OK && backup_folder_has_marker(&self->chain.own, name, MARKER_KEEP, 0))
-            err = place_remove(backup_path(self->chain.place, &keep).text);
-        if (err == OK) err = place_remove(path);
+        enum err err = remove_backup(&self->chain, name);
         if (err != OK) {
             self->oldest = i;
             return explain_stay(path, err);

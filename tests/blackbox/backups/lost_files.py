@@ -52,7 +52,7 @@ class History:
         check(done.code == 0 or "another backup" in done.err, done)
 
     def flush(self, *command: str) -> None:
-        self.node.client().must_all([("SELECT", "orders"), ("MSET", *range(100 + 2 * len(self.s3.objects)))])
+        self.node.client().must_all([("SELECT", "orders"), ("MSET", *range(100 + 2 * len(self.s3.metadata)))])
         self.full_backup()
         self.write()
         self.node.client().must(*command or ["FLUSHALL"])
@@ -160,9 +160,10 @@ def check_each_loss(store: Store, put: Callable[[Store], str]) -> int:
                 check(restores(place, offered) == keys or lost.endswith(".backup"), "another state is restored", lost, sorted(store))
             continue
         # a marker names the last file of a log only by its position or time
-        signs = [lost, "its full backup is missing", "." + lost.rpartition("-")[2].split(".")[0] + ".idle", f".{time_of(lost) * 1000:.0f}.end"]
+        position = lost.rpartition("-")[2].split(".")[0]
+        signs = [lost, "its full backup is missing", f".{position}.idle", f".{time_of(lost) * 1000:.0f}.end"]
         is_needless = lost.rpartition(".")[2] in ("made", "extra")
-        is_named = any(sign in done.err for sign in signs) or lost.rpartition(".")[2] in ("removing", "end", "keep")
+        is_named = any(sign in done.err for sign in signs) or lost.rpartition(".")[2] in ("removing", "end", "keep", "unkept")
         check(done.code == 3 and is_named and not is_needless, lost, sorted(store), done)
         reported += 1
     return reported
@@ -203,9 +204,26 @@ def test_each_loss_in_random_stores() -> None:
         story.stop()
         stores += story.retention("--keep", dice.choice([1, 2]))
         for store in stores:
-            must("verify", in_folder(store), says="sound")
+            done = run("verify", in_folder(store))
+            check(done.code == 0, sorted(store), done)
         for store, put in zip([*dice.sample(stores, 3), stores[-1]], (in_folder, in_s3) * 2):
             check_each_loss(store, put)
+
+
+@labels("long")
+def test_a_kept_backup_goes_while_an_earlier_removal_is_unfinished() -> None:
+    with history() as story:
+        for step in (History.flush, History.downtime, History.write, History.stop):
+            step(story)
+        killed = [store for store in story.retention("--keep", 1) if len(of_kind(store, "backup")) == 2][0]
+        story.s3.objects = dict(killed)
+        story.backup.start()
+        story.flush()  # of more keys, so the first kept backup is due
+        story.stop()
+        stores = story.retention("--keep", 1)
+    check(of_kind(killed, "removing") and of_kind(killed, "keep")[0] not in stores[-1], sorted(killed), sorted(stores[-1]))
+    for store in stores:
+        must("verify", in_folder(store), says="sound")
 
 
 @labels("long")
