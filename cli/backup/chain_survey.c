@@ -108,15 +108,15 @@ static void report(struct survey *survey, enum err err)
     if (survey->code != CLI_DAMAGED) survey->code = is_damage ? CLI_DAMAGED : CLI_FAILED;
 }
 
-/* Adds the idle time after the point, too. */
-static void add_point(struct survey *survey, int64_t time_ms, uint64_t position)
+/* `with_idle` adds the idle time after the point, too. */
+static void add_point(struct survey *survey, int64_t time_ms, uint64_t position, bool with_idle)
 {
     const backup_names *markers = &survey->chain->own.markers;
     if (survey->spans.count == 0 || time_ms - survey->last_ms > CHAIN_GAP_MS) {
         if (!ARRAY_ROOM(&survey->spans, 1)) exit(cli_error(CLI_FAILED, "out of memory"));
         survey->spans.at[survey->spans.count++] = (struct span){.from_ms = time_ms};
     }
-    for (; survey->next_idle < markers->count; survey->next_idle++) {
+    for (; with_idle && survey->next_idle < markers->count; survey->next_idle++) {
         const struct backup_name *idle = &markers->at[survey->next_idle];
         if (idle->marker != MARKER_IDLE) continue;
         if (idle->to > position) break;
@@ -329,8 +329,9 @@ static bool is_needed(const struct survey *survey, const struct backup_name *mad
     bool may_be_removed = backup_folder_is_removing(own, made) || was_kept(own, made->time_ms);
     for (size_t i = 0; i < survey->bases.count; i++) {
         const struct base *base = &survey->bases.at[i];
+        if (base->is_made) continue;
         if (base->head.position == made->to) return false; /* it has another name now */
-        if (!base->is_made && base->head.name->time_ms > made->time_ms) may_be_removed = true;
+        if (base->head.name->time_ms > made->time_ms) may_be_removed = true;
     }
     for (size_t i = 0; i < survey->spans.count; i++) {
         const struct span *span = &survey->spans.at[i];
@@ -464,6 +465,23 @@ static void check_link(struct survey *survey, size_t index, bool continues, cons
 
 /* ---- the walk ---- */
 
+/* No file names an idle marker behind the place where retention has cut the log, so the spans do not count on it. */
+static void add_piece(struct survey *survey, const struct backup_name *piece)
+{
+    const struct backup_folder *own = &survey->chain->own;
+    struct backup_moment next = survey->anchor->next;
+    struct backup_name removed = *piece;
+    removed.time_ms = next.time_ms;
+    bool ends = backup_piece_has(piece, next) && retention_has_reached(survey, next.time_ms) &&
+        !backup_names_have_time(&own->names, next.time_ms, next.time_ms);
+    bool is_last = backup_folder_has_marker(own, piece, MARKER_END, (uint64_t)piece->time_ms) ||
+        (ends &&
+            (backup_folder_is_removing(own, &removed) ||
+                !backup_folder_has_marker(own, &removed, MARKER_MADE, next.position)));
+    add_point(survey, piece->time_ms, piece->to, !is_last);
+    survey->end_ms = ends ? piece->time_ms : 0;
+}
+
 static void take_piece(struct survey *survey, size_t index)
 {
     struct chain *chain = survey->chain;
@@ -480,6 +498,7 @@ static void take_piece(struct survey *survey, size_t index)
     /* retention may remove the log behind an end in any order, so the spans do not count on it */
     bool continues = survey->is_anchored && !is_behind_gap && piece->to >= survey->reached &&
         !(survey->end_ms != 0 && backup_folder_is_removing(&chain->own, piece));
+    if (continues) add_point(survey, survey->last_ms, survey->reached, true); /* it was not cut */
     enum err err = reads_all && base != NULL
         ? chain_read_base(chain, base->head.name, &(struct chain_base){0})
         : OK;
@@ -496,13 +515,8 @@ static void take_piece(struct survey *survey, size_t index)
         survey->is_anchored = false;
     }
     survey->reached = piece->to;
-    if (!survey->is_anchored) return;
-    add_point(survey, piece->time_ms, piece->to);
     if (base != NULL) survey->anchor = base;
-    struct backup_moment next = survey->anchor->next;
-    bool ends = backup_piece_has(piece, next) && retention_has_reached(survey, next.time_ms) &&
-        !backup_names_have_time(&chain->own.names, next.time_ms, next.time_ms);
-    survey->end_ms = ends ? piece->time_ms : 0;
+    if (survey->is_anchored) add_piece(survey, piece);
 }
 
 /* Whether retention explains why no full backup precedes this segment: retention is still removing the segment, or a
@@ -550,7 +564,7 @@ static void walk(struct survey *survey)
             base < survey->bases.count ? &survey->bases.at[base].head : NULL;
         if (head != NULL &&
             (piece == pieces->count || head->time_ms <= pieces->at[piece].time_ms)) {
-            add_point(survey, head->time_ms, head->position);
+            add_point(survey, head->time_ms, head->position, true);
             base++;
         } else if (survey->code == CLI_FAILED) {
             return; /* without the key or the network, every piece would fail */
