@@ -392,7 +392,11 @@ static const struct base *find_older(const struct survey *survey, const struct b
 {
     for (size_t i = survey->bases.count; i-- > 0;) {
         const struct base *base = &survey->bases.at[i];
-        if (leads_to(base, name)) return survey->end_ms > base->head.name->time_ms ? NULL : base;
+        struct backup_moment moment = {base->head.name->time_ms, base->head.position};
+        if (!leads_to(base, name)) continue;
+        /* a backup that was begun just before an end may be in the next log */
+        if (name->is_piece && backup_piece_has(name, moment)) return base;
+        return survey->end_ms > moment.time_ms ? NULL : base;
     }
     return NULL;
 }
