@@ -272,6 +272,11 @@ static void inject(struct world *world)
     }
     if (happens(world, scenario->full)) fill_disk(world, world->step + 50 + prng_below(prng, 400));
     if (world->full_until != 0 && world->step >= world->full_until) fill_disk(world, 0);
+    /* as if the store needed the disk space */
+    if (world->step % 32 == 0) {
+        struct engine *engine = node_engine(world->node);
+        wal_shrink(engine_wal(engine), engine_checkpointed(engine));
+    }
     if (happens(world, scenario->store)) {
         sim_kv_fail_commit(world->stores, "node", 1 + prng_below(prng, 3),
             prng_chance(prng, 1, 2) ? ERR_FULL : ERR_IO);

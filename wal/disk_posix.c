@@ -1,11 +1,13 @@
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sched.h>
 #include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
@@ -135,8 +137,15 @@ static enum err files_sync(void *ctx, disk_file file)
 
 static enum err files_sync_folder(void *ctx)
 {
+    enum { NEARLY_FULL = 256 << 20 };
     struct disk_files *files = ctx;
-    return fsync(files->folder) == 0 ? OK : err_from_errno(errno);
+    struct statfs disk;
+    if (fsync(files->folder) != 0) return err_from_errno(errno);
+    /* Btrfs frees a deleted file's blocks at its next commit, up to 30 s later. A full disk cannot wait for that. */
+    if (fstatfs(files->folder, &disk) == 0 && disk.f_type == BTRFS_SUPER_MAGIC &&
+        disk.f_bavail * (uint64_t)disk.f_bsize < NEARLY_FULL)
+        (void)syncfs(files->folder);
+    return OK;
 }
 
 enum { FILL_PART = 1 << 20, PACED_PART = 256 << 10, PACED_REST_MAX_NS = 20000000 };

@@ -106,7 +106,7 @@ static void each_name(void *ctx, const char *name)
     if (strncmp(name, "slot-", 5) != 0) return;
     char *rest;
     unsigned long number = strtoul(name + 5, &rest, 10);
-    if (rest - name < 9 || number > 9999999) return;
+    if (rest - name < 9 || number >= SLOT_NUMBERS) return;
     if (*rest != 0 && strcmp(rest, ".new") != 0) return;
     uint32_t entry = (uint32_t)number | (*rest != 0 ? HALF_MADE : 0);
     uint32_t *added = ARRAY_ADD(&r->numbers);
@@ -130,6 +130,7 @@ static enum err load_slot(struct recovery *r, uint32_t number)
     struct slot *slot = calloc(1, sizeof *slot);
     if (slot == NULL) return ERR_NOMEM;
     slot->number = number;
+    slot->written_ns = r->config->io->clock.monotonic_ns(r->config->io->clock.ctx);
     char name[SLOT_NAME];
     slot_name(number, name);
     int flags = DISK_DIRECT | (r->read_only ? DISK_READ_ONLY : 0);

@@ -13,7 +13,10 @@
  * round like any others, also on a full disk. The first one has room for a quarter of a slot, which is the largest
  * value of a client. The filler starts on full-size slots as soon as writes have eaten into that room, so a burst has
  * the rest as a head start. A small slot is removed when its turn comes and a full-size one is spare, but not before
- * three more segments have begun: wal_past_read() needs them. The log never goes back to small slots. */
+ * three more segments have begun: wal_past_read() needs them. The log never goes back to small slots.
+ *
+ * Only a spare slot is ever deleted. Recovery needs no such file, and neither the witness nor the store names one, so
+ * nothing records the deletion, and a crash may undo it. A file is never shortened: recovery takes that for damage. */
 
 static const uint64_t RETRY_NS = 1000000000;
 
@@ -125,13 +128,47 @@ const struct slot *slot_choose(const struct wal *wal, const struct slot *first, 
     return small;
 }
 
-static void slot_remove(struct wal *wal, struct slot *slot)
+/* The file system frees the blocks of a closed file, and may hand them out only after the sync. */
+static void slot_delete(struct wal *wal, struct slot *slot)
 {
+    const struct disk *disk = &wal->io.disk;
     char name[SLOT_NAME];
     slot_name(slot->number, name);
-    /* A file that stays is found again at open. */
-    (void)!wal->io.disk.remove(wal->io.disk.ctx, name);
     slot_free(wal, slot);
+    /* A file that stays is found again at open. */
+    if (disk->remove(disk->ctx, name) == OK) (void)!disk->sync_folder(disk->ctx);
+}
+
+/* The slot is in no list. Deleting a large file can take as long as many commits, so the filler does it. */
+static void slot_remove(struct wal *wal, struct slot *slot)
+{
+    struct filler *filler = &wal->filler;
+    if (!filler->thread.started) {
+        slot_delete(wal, slot);
+        return;
+    }
+    thread_lock(&filler->thread);
+    slot_list_push(&filler->deleted, slot);
+    atomic_fetch_add(&filler->deleting, 1);
+    thread_wake(&filler->thread);
+    thread_unlock(&filler->thread);
+}
+
+static bool has_number(const struct slot_list *list, uint32_t number)
+{
+    const struct slot *slot = list->first;
+    while (slot != NULL && slot->number != number)
+        slot = slot->next;
+    return slot != NULL;
+}
+
+/* Returns the number for the next file. The numbers wrap around, and a new file must never replace another. */
+static uint32_t free_number(const struct wal *wal)
+{
+    uint32_t number = wal->next_number % SLOT_NUMBERS;
+    while (has_number(&wal->used, number) || has_number(&wal->spare, number))
+        number = (number + 1) % SLOT_NUMBERS;
+    return number;
 }
 
 struct slot *slot_take(struct wal *wal, uint64_t span)
@@ -209,6 +246,15 @@ static bool filler_step(void *ctx)
 {
     struct wal *wal = ctx;
     struct filler *filler = &wal->filler;
+    struct slot *deleted = slot_list_pop(&filler->deleted);
+    if (deleted != NULL) {
+        thread_unlock(&filler->thread);
+        slot_delete(wal, deleted);
+        thread_lock(&filler->thread);
+        atomic_fetch_sub(&filler->deleting, 1);
+        thread_notify(&filler->thread, wal->config.wake, wal->config.ctx);
+        return true;
+    }
     if (!filler->wanted || atomic_load(&filler->ready)) return false;
     uint32_t number = filler->number;
     thread_unlock(&filler->thread);
@@ -240,12 +286,21 @@ void filler_stop(struct wal *wal)
     if (filler->slot != NULL) {
         slot_free(wal, filler->slot);
     }
+    while (filler->deleted.count > 0)
+        slot_delete(wal, slot_list_pop(&filler->deleted));
+}
+
+static void add_spare(struct wal *wal, struct slot *slot)
+{
+    wal->next_number = slot->number + 1;
+    slot->written_ns = wal_now_ns(wal);
+    slot_list_push(&wal->spare, slot);
 }
 
 void slot_made(struct wal *wal, struct slot *slot, enum err err)
 {
     if (err == OK) {
-        slot_list_push(&wal->spare, slot);
+        add_spare(wal, slot);
         wal->retry_ns = 0;
         slots_changed(wal);
         return;
@@ -321,7 +376,6 @@ void slots_maintain(struct wal *wal)
         filler->wanted = false;
         atomic_store(&filler->ready, false);
         thread_unlock(&filler->thread);
-        wal->next_number -= err != OK;
         slot_made(wal, slot, err);
     }
     if (wal->small && outgrows_small_slots(wal)) wal->small = false;
@@ -331,8 +385,7 @@ void slots_maintain(struct wal *wal)
         while (slot_wanted(wal)) {
             struct slot *slot = NULL;
             enum err err =
-                slot_create(&wal->io.disk, wal->next_number, wal->config.slot_size, NULL, &slot);
-            wal->next_number += err == OK;
+                slot_create(&wal->io.disk, free_number(wal), wal->config.slot_size, NULL, &slot);
             slot_made(wal, slot, err);
             if (err != OK) return;
         }
@@ -342,9 +395,64 @@ void slots_maintain(struct wal *wal)
     if (filler->wanted) return;
     thread_lock(&filler->thread);
     filler->wanted = true;
-    filler->number = wal->next_number++;
+    filler->number = free_number(wal);
     thread_wake(&filler->thread);
     thread_unlock(&filler->thread);
+}
+
+uint64_t wal_surplus(const struct wal *wal, lsn_t lsn)
+{
+    uint32_t count = slots_full_size(wal, &wal->spare), kept = wal->config.spare_slots;
+    for (const struct slot *slot = wal->used.first; slot != wal->used.last; slot = slot->next) {
+        if (slot->end > lsn || slot->next->base > counter_get(&wal->durable)) break;
+        count += lsn > 0 && slot->size == wal->config.slot_size;
+    }
+    return count > kept ? (count - kept) * wal->config.slot_size : 0;
+}
+
+/* Deletes the spare slot that wal_past_read() misses least: an unused one, or else the oldest. */
+static void remove_oldest_spare(struct wal *wal)
+{
+    /* admitted batches may be waiting for the spare slots */
+    if (wal->plan.spare != wal->spare.first) return;
+    const struct slot *oldest = wal->spare.first;
+    for (const struct slot *slot = oldest; slot != NULL; slot = slot->next) {
+        if (slot->sequence < oldest->sequence) oldest = slot;
+    }
+    for (uint32_t left = wal->spare.count; left > 0; left--) {
+        struct slot *slot = slot_list_pop(&wal->spare);
+        if (slot == oldest) {
+            slot_remove(wal, slot);
+        } else {
+            slot_list_push(&wal->spare, slot);
+        }
+    }
+    slots_changed(wal);
+}
+
+void wal_shrink(struct wal *wal, lsn_t lsn)
+{
+    if (wal_surplus(wal, 0) > 0) {
+        remove_oldest_spare(wal);
+    } else if (wal_surplus(wal, lsn) > 0) {
+        readers_lapse(wal, wal->used.first);
+        wal_trim(wal, wal->used.first->end);
+    }
+}
+
+/* The extra file is the one that a light load fills between two checkpoints. */
+void wal_shrink_unused(struct wal *wal, uint64_t age_ns)
+{
+    uint64_t now_ns = wal_now_ns(wal);
+    uint32_t unused = 0;
+    for (const struct slot *slot = wal->spare.first; slot != NULL; slot = slot->next)
+        unused += slot->size == wal->config.slot_size && now_ns - slot->written_ns >= age_ns;
+    if (unused > wal->config.spare_slots + 1) remove_oldest_spare(wal);
+}
+
+bool wal_is_shrinking(const struct wal *wal)
+{
+    return atomic_load(&wal->filler.deleting) > 0;
 }
 
 /* A slot is being filled and nothing has gone wrong with it: room comes by itself, in milliseconds. */
@@ -368,9 +476,8 @@ void slots_await(struct wal *wal)
 static enum err slot_add(struct wal *wal, uint64_t size)
 {
     struct slot *slot = NULL;
-    TRY(slot_create(&wal->io.disk, wal->next_number, size, NULL, &slot));
-    wal->next_number++;
-    slot_list_push(&wal->spare, slot);
+    TRY(slot_create(&wal->io.disk, free_number(wal), size, NULL, &slot));
+    add_spare(wal, slot);
     return OK;
 }
 

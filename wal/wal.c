@@ -295,7 +295,7 @@ static struct chunk *chunk_take(struct wal *wal)
     chunk_sum(chunk);
     if (!chunk_place(wal, chunk)) return NULL;
     chunk->sent = true;
-    chunk->started_ns = wal_now_ns(wal);
+    chunk->started_ns = wal->used.last->written_ns = wal_now_ns(wal);
     chunk->op.delay_us = wal->delay_us;
     chunk->op.done = chunk_written;
     chunk->op.ctx = chunk;
@@ -530,6 +530,11 @@ void wal_trim(struct wal *wal, lsn_t lsn)
     counter_set(&wal->trimmed, lsn);
     slots_maintain(wal);
     pump(wal);
+}
+
+bool wal_cannot_grow(const struct wal *wal)
+{
+    return wal->retry_ns != 0;
 }
 
 bool wal_is_starved(const struct wal *wal)

@@ -12,7 +12,8 @@
  * block-aligned durable write; a batch is never rewritten, and is valid as a whole or not at
  * all. Everything that arrives while one write is in flight goes into the next batch (group
  * commit). Files are fixed-size slots, zero-filled ahead of need and recycled, so that a commit
- * touches no metadata; a new log may begin with smaller ones. Format and recovery rules: docs/formats/wal.md.
+ * touches no metadata; a new log may begin with smaller ones, and surplus ones are deleted.
+ * Format and recovery rules: docs/formats/wal.md.
  *
  * Guarantees: on_durable(lsn) is called only after every byte of every record up to lsn is on
  * stable storage, in order of LSN. wal_open() returns every record that was ever reported
@@ -164,6 +165,23 @@ lsn_t wal_kept_after(const struct wal *wal);
 uint64_t wal_kept_max(const struct wal *wal);
 /* Bytes that can be appended before wal_kept_after() gives up record `lsn`; 0: it is given up, or trimmed. */
 uint64_t wal_room_keeping(const struct wal *wal, lsn_t lsn);
+/* The last attempt to create a file has failed, so the WAL must make do with the files that it has. */
+bool wal_cannot_grow(const struct wal *wal);
+
+/* Giving disk space back. Files are deleted by the thread that creates them, and `spare_slots` spare ones always
+ * stay. */
+
+/* Returns the bytes that the WAL can give back if it keeps no record up to `lsn`. With 0, only spare files count. */
+uint64_t wal_surplus(const struct wal *wal, lsn_t lsn);
+/* Takes one step towards that: deletes a spare file, or else trims the oldest file, whose readers lose their place.
+ * `lsn` is checkpointed. */
+void wal_shrink(struct wal *wal, lsn_t lsn);
+/* Deletes a spare file if more than `spare_slots` + 1 have not been written for `age_ns`. With an age above the time
+ * between two checkpoints, a steady load never has to create a deleted file again. */
+void wal_shrink_unused(struct wal *wal, uint64_t age_ns);
+/* A file is being deleted, and the file system may not have its space yet. */
+bool wal_is_shrinking(const struct wal *wal);
+
 /* Sequence number of the newest segment on disk, for wal_config.segment_floor. */
 uint64_t wal_segment(const struct wal *wal);
 

@@ -15,6 +15,7 @@ enum {
     CHUNK_POOL = 8, /* free chunks kept */
     SLOT_MARKS = 64, /* sparse index: one entry per 1/64 of a slot */
     SLOT_NAME = 32,
+    SLOT_NUMBERS = 10000000, /* recovery ignores files with higher ones */
 };
 
 /* A place to start reading a slot from. */
@@ -30,6 +31,7 @@ struct slot {
     disk_file file;
     uint32_t number;
     uint64_t size;
+    uint64_t written_ns; /* when it was created, was found at the start, or last got a batch */
 
     /* The segment, if used; of a spare one, the last that it had. */
     uint64_t sequence;
@@ -89,13 +91,15 @@ struct wal_plan {
     bool overflows; /* some batch has no slot yet */
 };
 
-/* Fills slots with zeros in a thread of its own, one at a time. */
+/* Fills slots with zeros and deletes others in a thread of its own, one at a time. */
 struct filler {
     struct thread thread;
     bool wanted; /* under lock: a job waits or runs */
     uint32_t number; /* under lock: of the job */
     struct slot *slot; /* under lock: the result, NULL if it failed */
     enum err result; /* under lock */
+    struct slot_list deleted; /* under lock: slots whose files are to be deleted */
+    _Atomic uint32_t deleting; /* those, and the one that the thread has taken */
     atomic_bool is_paced; /* a full-size slot is spare, so the next one is not urgent */
     atomic_bool ready; /* a result waits for the owner */
 };

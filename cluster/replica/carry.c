@@ -70,7 +70,9 @@ void carry_tick(struct replica_host *host)
 {
     struct wal_stats stats;
     wal_stats(engine_wal(host->engine), &stats);
-    bool scarce = stats.bytes > host->config.log_bytes_max / 2 && stats.slots_spare < SPARE_LEAST;
+    bool is_bounded =
+        stats.bytes > host->config.log_bytes_max / 2 || wal_cannot_grow(engine_wal(host->engine));
+    bool scarce = is_bounded && stats.slots_spare < SPARE_LEAST;
     bool overdraws = false;
     lsn_t checkpointed = engine_checkpointed(host->engine);
     for (uint32_t i = group_awake(host, 0); i < host->group_slots; i = group_awake(host, i + 1)) {

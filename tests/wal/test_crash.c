@@ -38,6 +38,7 @@ static enum err script(struct world *world, int steps)
             TRY(wal_poll(world->wal));
         } else if (dice < 88) {
             world_checkpoint(world);
+            if (dice < 84) wal_shrink(world->wal, world->applied);
         } else if (dice < 94) {
             world_idle(world);
             TRY(wal_poll(world->wal));
@@ -157,6 +158,36 @@ Test(crash, power_cut_at_every_operation_while_a_small_log_grows)
     const uint64_t capacities[] = {FULL_SLOT, (uint64_t)FULL_SLOT / 2 * 3, 0};
     for (uint64_t seed = SMALL_SEEDS; seed < SMALL_SEEDS + 6; seed++) {
         crash_everywhere(seed, 1 + (uint32_t)(seed % 2), capacities[seed % 3]);
+    }
+}
+
+/* A burst is checkpointed, and the WAL gives its files back one by one while writes go on. */
+static enum err burst_and_shrink(struct world *world)
+{
+    TRY(world_open(world));
+    for (int step = 0; step < 55; step++) {
+        if (step == 30) world->applied = world->promised = world->durable;
+        if (step >= 30) wal_shrink(world->wal, world->applied);
+        if (!world_append(world, step < 30 ? 20000 : 900)) return ERR_FULL;
+        TRY(world_commit(world));
+    }
+    return OK;
+}
+
+Test(crash, power_cut_at_every_operation_while_files_are_given_back)
+{
+    for (uint64_t seed = 171; seed <= 174; seed++) {
+        bool is_cut = true;
+        for (uint64_t at = 1; is_cut; at++) {
+            struct world world;
+            world_init(&world, seed, 1);
+            sim_disk_cut_at(world.sim, at);
+            (void)!burst_and_shrink(&world);
+            is_cut = sim_disk_is_cut(world.sim);
+            if (is_cut) recover(&world, seed, at);
+            if (!is_cut) cr_assert_lt(sim_disk_used(world.sim), UINT64_C(6) * WORLD_SLOT);
+            world_deinit(&world);
+        }
     }
 }
 

@@ -199,6 +199,119 @@ Test(wal, slots_are_recycled_and_the_log_does_not_grow)
     cr_assert_str_empty(world.fault);
 }
 
+static uint64_t file_count(void)
+{
+    cr_assert_lt(sim_disk_used(world.sim) - stats().bytes, WORLD_SLOT, "only the witness is extra");
+    return stats().bytes / WORLD_SLOT;
+}
+
+static void write_segments(uint64_t count)
+{
+    for (uint64_t last = wal_segment(world.wal) + count; wal_segment(world.wal) < last;) {
+        append(9000);
+        cr_assert_eq(world_commit(&world), OK);
+    }
+}
+
+static const uint64_t MINUTE_NS = 60000000000;
+
+Test(wal, the_files_of_a_burst_are_deleted_once_they_are_old)
+{
+    open_fresh();
+    write_segments(20);
+    world_checkpoint(&world);
+    wal_shrink_unused(world.wal, MINUTE_NS);
+    cr_assert_eq(file_count(), 23);
+    world.now_ns += MINUTE_NS;
+    for (int i = 0; i < 30; i++)
+        wal_shrink_unused(world.wal, MINUTE_NS);
+    cr_assert_eq(file_count(), 4);
+    wal_shrink(world.wal, 0);
+    wal_shrink(world.wal, world.applied);
+    cr_assert_eq(file_count(), 3);
+    cr_assert_eq(wal_past_begin(world.wal).sequence, wal_segment(world.wal) - 2, "for changefeeds");
+}
+
+Test(wal, a_steady_load_loses_no_file_that_it_needs)
+{
+    open_fresh();
+    uint32_t created = 0;
+    for (uint64_t per_checkpoint = 1; per_checkpoint <= 8; per_checkpoint *= 2) {
+        for (int checkpoint = 0; checkpoint < 12; checkpoint++) {
+            if (checkpoint == 2) created = world.wal->next_number;
+            for (uint64_t i = 0; i < per_checkpoint; i++) {
+                write_segments(1);
+                world.now_ns += MINUTE_NS / per_checkpoint;
+                wal_shrink_unused(world.wal, MINUTE_NS * 3 / 2);
+            }
+            world_checkpoint(&world);
+            wal_shrink_unused(world.wal, MINUTE_NS * 3 / 2);
+        }
+        cr_assert_eq(world.wal->next_number, created, "%d", (int)per_checkpoint);
+    }
+}
+
+Test(wal, shrinking_takes_the_oldest_kept_file_and_none_that_the_store_lacks)
+{
+    struct wal_reader *old, *new;
+    struct wal_record record;
+    open_fresh();
+    write_segments(5);
+    lsn_t middle = world.applied = world.durable;
+    write_segments(5);
+    cr_assert_eq(wal_reader_open(world.wal, 1, world.durable, &old), OK);
+    cr_assert_eq(wal_reader_open(world.wal, middle, world.durable, &new), OK);
+    cr_assert_eq(wal_surplus(world.wal, 0), 0);
+    cr_assert_eq(wal_surplus(world.wal, middle), UINT64_C(5) * WORLD_SLOT);
+    for (int i = 0; i < 30; i++)
+        wal_shrink(world.wal, middle);
+    cr_assert_eq(file_count(), 8);
+    cr_assert_eq(wal_reader_next(old, &record), ERR_GAP);
+    cr_assert_eq(wal_reader_next(new, &record), OK);
+    wal_reader_close(old);
+    wal_reader_close(new);
+    world_close(&world);
+    open_fresh();
+}
+
+Test(wal, shrinking_leaves_the_files_that_admitted_records_need)
+{
+    open_fresh();
+    write_segments(8);
+    world_checkpoint(&world);
+    sim_disk_set_capacity(world.sim, 1);
+    for (int i = 0; i < 15; i++)
+        append(20000);
+    for (int i = 0; i < 10; i++)
+        wal_shrink(world.wal, world.applied);
+    cr_assert_eq(world_commit(&world), OK);
+}
+
+Test(wal, a_lost_file_is_noticed_after_others_were_given_back)
+{
+    char name[SLOT_NAME];
+    open_fresh();
+    write_segments(8);
+    world_checkpoint(&world);
+    while (wal_surplus(world.wal, 0) > 0)
+        wal_shrink(world.wal, 0);
+    write_segments(1);
+    slot_name(world.wal->used.last->number, name);
+    world_close(&world);
+    cr_assert_eq(world.io.disk.remove(world.io.disk.ctx, name), OK);
+    cr_assert_eq(world_open(&world), ERR_GAP);
+}
+
+Test(wal, file_numbers_wrap_around_and_replace_no_file)
+{
+    open_fresh();
+    world.wal->next_number = SLOT_NUMBERS - 2;
+    write_segments(6);
+    cr_assert_eq(file_count(), 9);
+    world_close(&world);
+    open_fresh();
+}
+
 Test(wal, without_room_writes_are_refused_and_the_admitted_ones_fit)
 {
     world.config.bytes_max = 3 * WORLD_SLOT;
