@@ -37,7 +37,9 @@ static void room_look(struct checkpoint *checkpoint)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
     if (ops->reserve == NULL) return;
+    bool releases = atomic_exchange(&checkpoint->room_releases, false);
     uint64_t wanted = atomic_load(&checkpoint->room_wanted);
+    if (releases && ops->release != NULL) ops->release(checkpoint->config.kv, wanted);
     uint64_t room = ops->reserve(checkpoint->config.kv, wanted);
     atomic_store(&checkpoint->room, room);
     atomic_store(&checkpoint->room_short, room < wanted);
@@ -86,6 +88,20 @@ uint64_t checkpoint_room_age_ms(const struct checkpoint *checkpoint)
 void checkpoint_room_anew(struct checkpoint *checkpoint, uint64_t size)
 {
     if (checkpoint->config.ops->reserve != NULL) (void)room_ask(checkpoint, size);
+}
+
+void checkpoint_room_retry(struct checkpoint *checkpoint)
+{
+    uint64_t wanted = atomic_load(&checkpoint->room_wanted), ahead = 2 * checkpoint->room_ahead;
+    if (!atomic_load(&checkpoint->room_asked))
+        (void)room_ask(checkpoint, wanted > ahead ? wanted - ahead : 0);
+}
+
+void checkpoint_room_release(struct checkpoint *checkpoint, uint64_t size)
+{
+    atomic_store(&checkpoint->room_wanted, size + 2 * checkpoint->room_ahead);
+    atomic_store(&checkpoint->room_releases, true);
+    (void)room_ask(checkpoint, size);
 }
 
 void checkpoint_room_grow(struct checkpoint *checkpoint)

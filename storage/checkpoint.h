@@ -79,6 +79,7 @@ struct checkpoint {
     _Atomic bool room_short;
     _Atomic uint64_t room_looked_ns;
     _Atomic bool room_asked; /* for another look */
+    _Atomic bool room_releases; /* that look gives up what exceeds room_wanted */
 
     _Atomic uint64_t entries; /* that are stored */
     _Atomic uint64_t
@@ -123,6 +124,10 @@ uint64_t checkpoint_room_age_ms(const struct checkpoint *checkpoint);
 void checkpoint_room_grow(struct checkpoint *checkpoint);
 /* Looks anew how much is reserved, and reserves for `size` bytes: what there was before may have been given up. */
 void checkpoint_room_anew(struct checkpoint *checkpoint, uint64_t size);
+/* Tries again to reserve what was last asked for. */
+void checkpoint_room_retry(struct checkpoint *checkpoint);
+/* Like checkpoint_room_anew(), and gives the rest of the reserve back to the file system. */
+void checkpoint_room_release(struct checkpoint *checkpoint, uint64_t size);
 /* Share of the running job that is done, 0..1; 1 when idle. */
 double checkpoint_progress(const struct checkpoint *checkpoint);
 /* The same of the memtable's entries alone. */

@@ -243,7 +243,8 @@ static bool log_is_due(struct engine *engine)
     if (engine->wal == NULL || engine->config.log_bytes_max == 0) return false;
     struct wal_stats stats;
     wal_stats(engine->wal, &stats);
-    bool pressed = stats.bytes > engine->config.log_bytes_max / 2 && stats.slots_spare < 2;
+    bool bounded = stats.bytes > engine->config.log_bytes_max / 2 || wal_cannot_grow(engine->wal);
+    bool pressed = bounded && stats.slots_spare < 2;
     /* a seal helps only if records between the last one and now have become needless */
     uint64_t slots = slots_since_seal(engine);
     if (slots == 0 || !(pressed || slots >= SEAL_SLOTS * memory_scale(engine))) return false;
@@ -270,11 +271,12 @@ static uint64_t growth_with(struct engine *engine, size_t size)
     return engine->config.kv->growth(engine->kv, entries, bytes);
 }
 
-/* The disk has no room for `size` bytes more. */
+/* The disk has no room for `size` bytes more, and waiting would not change that. */
 static bool lacks_room(struct engine *engine, size_t size)
 {
     if (engine->config.kv->growth == NULL) return false;
-    return checkpoint_lacks_room(&engine->checkpoint, growth_with(engine, size));
+    return checkpoint_lacks_room(&engine->checkpoint, growth_with(engine, size)) &&
+        !engine_expects_room(engine, size);
 }
 
 static bool active_is_due(struct engine *engine)
@@ -373,7 +375,8 @@ static enum err admit_growth(struct engine *engine, size_t size)
     if (engine->config.kv->growth == NULL) return OK;
     uint64_t growth = growth_with(engine, size);
     promise_room(engine, growth);
-    return checkpoint_room(&engine->checkpoint, growth);
+    enum err err = checkpoint_room(&engine->checkpoint, growth);
+    return err == ERR_FULL && engine_expects_room(engine, size) ? ERR_AGAIN : err;
 }
 
 void engine_reserve_anew(struct engine *engine)
@@ -460,11 +463,9 @@ enum err engine_admit(struct engine *engine, size_t size)
 
 bool engine_reserve_large(struct engine *engine, size_t size)
 {
-    const struct kv_ops *ops = engine->config.kv;
-    uint64_t of_log = size + 4 * (uint64_t)wal_record_size_max(engine->wal);
-    if (ops->available != NULL && ops->available(engine->kv) < growth_with(engine, size) + of_log)
-        return false;
-    return admit_growth(engine, size) != ERR_FULL;
+    if (engine->config.kv->growth == NULL) return true;
+    return engine_fits_large(engine, growth_with(engine, size), size) &&
+        admit_growth(engine, size) != ERR_FULL;
 }
 
 enum err engine_admit_removal(struct engine *engine, size_t size)
@@ -523,6 +524,7 @@ static void install_ended(void *ctx, uint16_t range, enum err result, const stru
     if (result != OK) return;
     engine->range_applied[range] = meta->index;
     engine->installing[range] = false;
+    atomic_fetch_add(&engine->orphans.installs, 1);
     engine_read_done(engine);
     row_cache_clear(&engine->cache);
     engine_load_counts(engine, range);
@@ -584,6 +586,7 @@ void engine_tick(struct engine *engine)
     look_again(engine);
     engine_compact_tick(engine);
     trim_log(engine);
+    engine_shrink_wal(engine, seal_age_ms(engine) * 3 / 2);
     if (!wal_in_flight(engine->wal)) wal_idle(engine->wal);
 }
 
@@ -671,6 +674,7 @@ static enum err apply_effect(struct engine *engine, const struct effect *effect,
 {
     TRY(apply(engine, effect, index));
     uncache(engine, effect);
+    orphans_note_effect(&engine->orphans, effect, engine->seals + 1);
     if (effect->key.size + 2 > KV_KEY_HEAD) engine->active.long_bytes += effect->key.size;
     if (engine->image != NULL) image_on_effect(engine->image, effect, index);
     return OK;

@@ -337,5 +337,7 @@ void engine_stats(struct engine *engine, struct engine_stats *stats_out);
 uint64_t engine_range_applied(const struct engine *engine, uint16_t range);
 /* Starts or ends the scrub of an engine that works in the background; it goes on where it was. ERR_NOMEM. */
 enum err engine_set_scrub(struct engine *engine, bool on) MUST_CHECK;
+/* What the scrub has found for garbage collection (storage/orphans.h). */
+struct orphans *engine_orphans(struct engine *engine);
 
 #endif

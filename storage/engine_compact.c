@@ -7,7 +7,8 @@
  * little.
  *
  * Removals reach the store with the next checkpoint. The pages that it frees are needed until another transaction is
- * committed, so there are two checkpoints before the rest (storage/kv_lmdb_space.c). */
+ * committed, so there are two checkpoints before the rest (storage/kv_lmdb_space.c). These also free the WAL's
+ * files, which a compaction on request deletes. */
 
 enum {
     CHECKPOINTS = 2,
@@ -89,7 +90,11 @@ static void go_on(struct engine *engine)
     if (engine->compaction.waits || atomic_load(&engine->compaction.state) != COMPACTION_WAITS)
         return;
     if (engine->compaction.checkpoints == 0) {
-        compaction_start(engine);
+        if (wal_is_shrinking(engine->wal)) return;
+        if (!engine->compaction.slowly && wal_surplus(engine->wal, 0) > 0)
+            wal_shrink(engine->wal, 0);
+        else
+            compaction_start(engine);
         return;
     }
     engine->compaction.checkpoints--;

@@ -97,6 +97,7 @@ struct engine {
     struct checkpoint checkpoint;
     struct expiry_journal journal;
     struct scrub scrub;
+    struct orphans orphans;
     struct compaction compaction;
     struct range_table *table;
     struct sources sources;
@@ -134,6 +135,7 @@ struct engine {
     enum engine_wait waiting_for;
     size_t refused_size; /* of the last write that the disk had no room for, */
     uint64_t refused_until_ns; /* which counts so long */
+    uint64_t shrunk_ns; /* when the WAL was last seen to delete a file; 0: never */
     bool full; /* the disk has no room for small writes, or had none and has little */
     enum err failed;
 };
@@ -170,6 +172,15 @@ void engine_publish(struct engine *engine);
 void engine_compact_tick(struct engine *engine);
 /* Also while room is still to be reserved anew after it. */
 bool engine_is_compacting(const struct engine *engine);
+
+/* ---- engine_space.c ---- */
+
+/* For a write of `size` bytes that the store's reserve lacks space for: returns whether waiting may help. */
+bool engine_expects_room(const struct engine *engine, size_t size);
+/* From engine_tick(): deletes a WAL file if the store needs its space, or if it has been unused for `unused_ms`. */
+void engine_shrink_wal(struct engine *engine, uint64_t unused_ms);
+/* Returns whether the disk has space for a transaction of `size` bytes in the WAL, and for the store's `growth`. */
+bool engine_fits_large(struct engine *engine, uint64_t growth, size_t size);
 
 /* ---- engine_patch.c ---- */
 

@@ -337,6 +337,7 @@ static void engine_free(struct engine *engine)
     thread_stop(&engine->compaction.thread);
     disk_reader_close(&engine->disk_reader);
     scrub_deinit(&engine->scrub);
+    orphans_deinit(&engine->orphans);
     checkpoint_deinit(&engine->checkpoint);
     expiry_journal_close(&engine->journal);
     layer_close(&engine->active);
@@ -354,7 +355,7 @@ static void engine_free(struct engine *engine)
     free(engine);
 }
 
-static struct streams_config streams_config_of(const struct engine *engine)
+static struct streams_config streams_config_of(struct engine *engine)
 {
     return (struct streams_config){
         .ops = engine->config.kv,
@@ -363,6 +364,7 @@ static struct streams_config streams_config_of(const struct engine *engine)
         .damage = engine->damage,
         .promised = &engine->promised_room,
         .reserved = &engine->checkpoint.room_wanted,
+        .is_short = &engine->checkpoint.room_short,
         .chunk_puts = engine->checkpoint.config.chunk_puts,
         .background = engine->config.background,
         .wake_ctx = engine->config.wake_ctx,
@@ -422,8 +424,11 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
             ops, engine->kv, config->wake, config->wake_ctx, config->machine_memory},
         config->background));
     scrub_init(&engine->scrub, ops, engine->kv, config->ranges + 1, engine->damage);
-    if (config->checker != NULL)
-        TRY(scrub_set_checker(&engine->scrub, config->checker, config->ranges - config->local));
+    if (config->checker != NULL) {
+        TRY(orphans_init(&engine->orphans, &engine->checkpoint.checkpoints));
+        TRY(scrub_set_checker(
+            &engine->scrub, config->checker, config->ranges - config->local, &engine->orphans));
+    }
     engine->sources.config = engine->sinks.config = streams_config_of(engine);
     progress_phase("opening the WAL", 0, 0);
     TRY(open_log(engine, report, fresh));
@@ -510,4 +515,9 @@ void engine_close(struct engine *engine, bool checkpoint)
 enum err engine_set_scrub(struct engine *engine, bool on)
 {
     return scrub_set_running(&engine->scrub, on);
+}
+
+struct orphans *engine_orphans(struct engine *engine)
+{
+    return &engine->orphans;
 }

@@ -17,6 +17,7 @@
 #include "storage/cut_off.h"
 #include "storage/folder_guard.h"
 #include "storage/folder_text.h"
+#include "storage/in_place.h"
 
 /* The identity file decides what a folder is, so it is written completely under another
  * name, synced and renamed, and then the folder is synced. A folder with an identity is ours; one with wal/ or db/ and
@@ -138,9 +139,11 @@ static enum err overwrite_file(int folder_fd, const char *name, const char *text
 {
     int fd = openat(folder_fd, name, O_WRONLY | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0) return ERR_FULL;
+    in_place_release_spare(folder_fd);
     enum err err = file_write_all(fd, bytes_of(text, size));
     if (err == OK && fsync(fd) != 0) err = err_from_errno(errno);
     close(fd);
+    in_place_take_spare(folder_fd);
     return err;
 }
 
@@ -329,7 +332,7 @@ static enum err look_around(int folder_fd, struct contents *out)
     for (struct dirent *entry = readdir(folder); entry != NULL; entry = readdir(folder)) {
         const char *name = entry->d_name;
         static const char *const harmless[] = {".", "..", "lock", "identity.new", "incarnation",
-            "incarnation.new", "witness.new", "new", "lost+found"};
+            "incarnation.new", "witness.new", "new", IN_PLACE_SPARE, "lost+found"};
         bool known = false;
         for (size_t i = 0; i < sizeof harmless / sizeof *harmless; i++)
             known = known || strcmp(name, harmless[i]) == 0;
@@ -539,6 +542,7 @@ enum err folder_open(const char *path, bool existing, const struct folder_identi
             err = create(fd, path, wanted, &folder.identity, detail, detail_size);
         }
     }
+    if (err == OK && !existing) in_place_prepare(fd, path);
     close(fd);
     if (err != OK) {
         folder_close(&folder);

@@ -13,6 +13,7 @@
 
 #include "base/file.h"
 #include "base/logger.h"
+#include "storage/in_place.h"
 
 enum { PATH_SIZE = 4200 };
 
@@ -28,7 +29,8 @@ static bool is_ours(const char *name)
 {
     static const char *const names[] = {"identity", "identity.new", "incarnation",
         "incarnation.new", "witness", "witness.new", "peers", "peers.new", "wal-ends", "new",
-        "lock", "opening", "last-start", "last-start.new", "range-0", "range-0.new"};
+        "lock", "opening", "last-start", "last-start.new", "range-0", "range-0.new",
+        IN_PLACE_SPARE};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         if (strcmp(name, names[i]) == 0) return true;
     }

@@ -264,8 +264,9 @@ static enum err leave_room(const struct streams_config *config, const struct loa
         atomic_load_explicit(config->promised, memory_order_relaxed);
     /* a smaller request would shrink the reserve that admission relies on */
     uint64_t kept = atomic_load(config->reserved);
-    if (kept > wanted && config->ops->reserve(config->kv, kept) >= wanted) return OK;
-    return config->ops->reserve(config->kv, wanted) < wanted ? ERR_FULL : OK;
+    uint64_t asked = kept > wanted ? kept : wanted, room = config->ops->reserve(config->kv, asked);
+    if (room < asked) atomic_store(config->is_short, true);
+    return room < wanted ? ERR_FULL : OK;
 }
 
 /* lock held, let go of meanwhile: one transaction for all that are ready */

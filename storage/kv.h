@@ -235,6 +235,8 @@ struct kv_ops {
     /* Reserves disk space until the store can grow by `wanted` bytes. Returns the bytes by which it certainly can:
      * fewer if the disk has no more. Any thread. Both are NULL if space does not matter. */
     uint64_t (*reserve)(struct kv *kv, uint64_t wanted);
+    /* Gives back what is reserved beyond `kept` bytes. Any thread. May be NULL. */
+    void (*release)(struct kv *kv, uint64_t kept);
     /* Gives disk space of free pages back to the file system, a part of about `most` bytes at a time: from *place on,
      * which is 0 at first and again at the end. *given_out: how much it was. Pages that a reader may still see, and
      * those freed by the last transaction, keep theirs, and so do some that are used next. Writers wait meanwhile; a

@@ -15,6 +15,7 @@
 #include "base/file.h"
 #include "base/logger.h"
 #include "base/prefetch.h"
+#include "storage/in_place.h"
 #include "storage/kv_lmdb_internal.h"
 
 /* The bottom store on LMDB. docs/formats/store.md describes the databases.
@@ -930,6 +931,7 @@ static enum err folder_prepare(struct kv *kv, const struct kv_config *config)
     if (flock(kv->folder_fd, LOCK_EX | LOCK_NB) != 0)
         return errno == EWOULDBLOCK ? ERR_BUSY : err_from_errno(errno);
     if (!make && faccessat(kv->folder_fd, FAULT_FILE, F_OK, 0) != 0) return err_from_errno(errno);
+    if (make) in_place_mark(kv->folder_fd);
     if (make) TRY(file_prepare(kv));
     return kv->read_only ? OK : mark_check(kv);
 }
@@ -1050,6 +1052,7 @@ const struct kv_ops kv_lmdb = {
     .growth = lmdb_growth,
     .available = lmdb_available,
     .reserve = lmdb_reserve,
+    .release = lmdb_release,
     .give_back = lmdb_give_back,
     .is_condemned = lmdb_is_condemned,
 };

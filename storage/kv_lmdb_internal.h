@@ -309,6 +309,7 @@ uint64_t lmdb_available(const struct kv *kv);
 uint64_t lmdb_growth(const struct kv *kv, uint64_t entries, uint64_t bytes);
 uint64_t lmdb_reserve(struct kv *kv, uint64_t wanted);
 enum err lmdb_give_back(struct kv *kv, uint64_t *place, uint64_t most, uint64_t *given_out);
+void lmdb_release(struct kv *kv, uint64_t kept);
 void lmdb_stats(struct kv *kv, struct kv_stats *stats_out);
 enum err lmdb_size(struct kv_read *read, uint16_t range, uint64_t *bytes_out);
 /* The file can get no more blocks, whether the disk is full or a quota is used up. kv->writer is held. */

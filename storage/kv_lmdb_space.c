@@ -452,6 +452,14 @@ uint64_t lmdb_reserve(struct kv *kv, uint64_t wanted)
     return room;
 }
 
+void lmdb_release(struct kv *kv, uint64_t kept)
+{
+    pthread_mutex_lock(&kv->writer);
+    uint64_t end = pages_end(kv) + (kept + PAGE - 1) / PAGE * PAGE;
+    if (kv->reserved > end) cut_ahead(kv, end);
+    pthread_mutex_unlock(&kv->writer);
+}
+
 bool lmdb_lacks_blocks(struct kv *kv)
 {
     if (lmdb_disk_free(kv) < LEND_LEAST) return true;

@@ -2,6 +2,7 @@
 #define STORAGE_RANGE_CHECK_H
 
 #include "base/stored.h"
+#include "storage/effect.h"
 #include "storage/memtable.h"
 
 /* A check of how the keys of one range fit together. Storage does not know what keys mean, so the layer that does
@@ -18,11 +19,15 @@ struct range_finding {
     uint64_t orphans;
 };
 
-/* The caller sets the first three fields and zeroes the rest. It may be used again after end(). */
+/* Gets the id of a large value that has pages in the bucket, but neither a key nor a GC task. */
+typedef void range_ownerless_fn(void *ctx, uint16_t bucket, const uint8_t id[VALUE_ID_SIZE]);
+
+/* The caller sets the first four fields and zeroes the rest. It may be used again after end(). */
 struct range_check {
     size_t *memory; /* bytes that the checker may still take; several checks may share them */
     void *ctx;
     void (*found)(void *ctx, const struct range_finding *finding);
+    range_ownerless_fn *ownerless; /* may be NULL; called only by end() */
     /* the checker's own */
     void *state;
     bool failed, allows_orphans;

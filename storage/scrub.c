@@ -10,7 +10,8 @@
  *
  * - A collection's key is written with every change of the collection. If the key is older than the pass and still has
  *   its version, the checker has seen one state of that collection.
- * - Orphans have no key that could vouch for them. They count only if the whole range has not changed in the pass. */
+ * - Orphans have no key that could vouch for them. They count only if the whole range has not changed in the pass.
+ *   Garbage collection cannot wait for that, and has its own filter (storage/orphans.h). */
 
 enum {
     STEPS_PER_S = 10,
@@ -34,15 +35,18 @@ static bool is_checked(const struct scrub *scrub)
 }
 
 /* At the start of each step in a range. */
-static void follow_range(struct scrub *scrub, struct kv_read *read)
+static void follow_range(struct scrub *scrub, struct kv_read *read, struct orphan_epoch epoch)
 {
     struct scrub_pass *pass = &scrub->pass;
     struct range_meta meta = {0};
     if (!is_checked(scrub)) return;
     bool known = meta_get_range(scrub->ops, read, scrub->range, &meta) == OK;
     if (!pass->begun) {
-        *pass = (struct scrub_pass){
-            .check = pass->check, .index = meta.index, .begun = true, .quiet = true};
+        *pass = (struct scrub_pass){.check = pass->check,
+            .index = meta.index,
+            .epoch = epoch,
+            .begun = true,
+            .quiet = true};
     }
     pass->read = read;
     pass->spoiled = pass->spoiled || !known || (meta.flags & RANGE_META_INSTALLING) != 0;
@@ -78,7 +82,7 @@ static void on_found(void *ctx, const struct range_finding *finding)
         pass->found.orphans += finding->orphans;
         if (pass->quiet && pass->found.orphans > before->orphans)
             log_warn("a bucket has orphaned pages, which belong to no collection and only take "
-                     "space; they stay until the bucket is flushed",
+                     "space; the leader of the range deletes them",
                 "range=%u bucket=%u pages=%llu", scrub->range, stored_decode(finding->bucket).owner,
                 (unsigned long long)finding->orphans);
     } else if (is_unchanged(scrub, finding) && ++pass->found.broken > before->broken) {
@@ -88,6 +92,15 @@ static void on_found(void *ctx, const struct range_finding *finding)
             stored_decode(finding->bucket).owner, range_key_text(finding->key, key),
             finding->problem);
     }
+}
+
+static void on_ownerless(void *ctx, uint16_t bucket, const uint8_t id[VALUE_ID_SIZE])
+{
+    struct scrub *scrub = ctx;
+    struct orphan orphan = {
+        .epoch = scrub->pass.epoch, .range = (uint16_t)scrub->range, .bucket = bucket};
+    memcpy(orphan.id, id, VALUE_ID_SIZE);
+    if (!scrub->pass.spoiled) orphans_add(scrub->queue, &orphan);
 }
 
 static void end_pass(struct scrub *scrub)
@@ -104,16 +117,17 @@ static void end_pass(struct scrub *scrub)
     *kept = pass->found;
 }
 
-enum err scrub_set_checker(
-    struct scrub *scrub, const struct range_checker *checker, uint32_t data_ranges)
+enum err scrub_set_checker(struct scrub *scrub, const struct range_checker *checker,
+    uint32_t data_ranges, struct orphans *queue)
 {
     scrub->findings = calloc((size_t)data_ranges + 1, sizeof *scrub->findings);
     if (scrub->findings == NULL) return ERR_NOMEM;
     scrub->checker = checker;
     scrub->data_ranges = data_ranges;
+    scrub->queue = queue;
     scrub->memory = SCRUB_CHECK_MEMORY;
-    scrub->pass.check =
-        (struct range_check){.memory = &scrub->memory, .ctx = scrub, .found = on_found};
+    scrub->pass.check = (struct range_check){
+        .memory = &scrub->memory, .ctx = scrub, .found = on_found, .ownerless = on_ownerless};
     return OK;
 }
 
@@ -174,13 +188,15 @@ static void next_range(struct scrub *scrub)
 size_t scrub_step(struct scrub *scrub)
 {
     struct kv_read *read;
+    struct orphan_epoch epoch = {0};
+    if (scrub->checker != NULL) epoch = orphans_epoch(scrub->queue); /* before the snapshot */
     if (scrub->ops->read_begin(scrub->kv, &read) != OK) return 0;
     size_t bytes = 0;
     while (bytes < STEP_BYTES && !scrub->thread.stop) {
         void *cursor;
         bytes += RANGE_BYTES;
         bool more = false;
-        follow_range(scrub, read);
+        follow_range(scrub, read, epoch);
         if (scrub->ops->cursor_open(read, (uint16_t)scrub->range, &cursor) == OK) {
             more = visit_range(scrub, read, cursor, &bytes);
             scrub->ops->cursor_close(cursor);

@@ -5,6 +5,7 @@
 #include "storage/damage.h"
 #include "storage/effect.h"
 #include "storage/kv.h"
+#include "storage/orphans.h"
 #include "storage/range_check.h"
 
 /* Reads every stored value in the background, one round after the other, so that a damaged one is found before it is
@@ -22,6 +23,7 @@ struct scrub_pass {
     struct range_check check;
     struct kv_read *read; /* of the current step */
     uint64_t index; /* of the range when the pass began */
+    struct orphan_epoch epoch; /* before that */
     bool begun;
     bool spoiled; /* it has missed entries */
     bool quiet; /* the range has not changed since */
@@ -39,6 +41,7 @@ struct scrub {
     struct damage *damage;
     const struct range_checker *checker; /* NULL: none */
     uint32_t data_ranges;
+    struct orphans *queue; /* gets the orphans that the checker names */
     /* the thread's own */
     struct scrub_findings *findings; /* by range, as of its last pass */
     struct scrub_pass pass;
@@ -55,8 +58,8 @@ struct scrub {
 void scrub_init(struct scrub *scrub, const struct kv_ops *ops, struct kv *kv, uint32_t ranges,
     struct damage *damage);
 /* Has ranges 1 to `data_ranges` checked by `checker`. Before the thread starts. ERR_NOMEM. */
-enum err scrub_set_checker(
-    struct scrub *scrub, const struct range_checker *checker, uint32_t data_ranges) MUST_CHECK;
+enum err scrub_set_checker(struct scrub *scrub, const struct range_checker *checker,
+    uint32_t data_ranges, struct orphans *queue) MUST_CHECK;
 /* Ends the thread after the value it is reading. If `on`, starts a new one, which goes on from there. ERR_NOMEM. */
 enum err scrub_set_running(struct scrub *scrub, bool on) MUST_CHECK;
 /* Stops it, and frees its memory. */

@@ -18,6 +18,8 @@ struct streams_config {
     const _Atomic uint64_t
         *promised; /* bytes by which the store may have to grow for accepted writes */
     const _Atomic uint64_t *reserved; /* what the checkpoint has last asked for */
+    _Atomic bool
+        *is_short; /* set if the disk lacks that much, so that the WAL makes space in time */
     uint32_t chunk_puts; /* about the most pages that one transaction may change at random places */
     bool background;
     void *wake_ctx;

@@ -407,6 +407,7 @@ void node_tick(struct node *node)
     }
     if (node->expiry.more || node->host.now_ns < node->expiry.chores_until_ns)
         txn_remove_expired(node);
+    txn_delete_orphans(node);
     requests_turn(node);
     host_start_reads(&node->host);
     host_send_dirty(&node->host);

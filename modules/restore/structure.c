@@ -10,6 +10,14 @@ static void on_found(void *ctx, const struct range_finding *finding)
     if (!check->is_copy[bucket.owner][bucket.staged]) check->found(check->ctx, finding);
 }
 
+static void on_ownerless(void *ctx, uint16_t keys, const uint8_t id[VALUE_ID_SIZE])
+{
+    const struct range_check *check = ctx;
+    struct stored_bucket bucket = stored_decode(keys);
+    if (check->ownerless != NULL && !check->is_copy[bucket.owner][bucket.staged])
+        check->ownerless(check->ctx, keys, id);
+}
+
 static void add(struct range_check *check, struct bytes stored, const struct value *value)
 {
     if (stored.size < sizeof(uint16_t) || check->failed) return;
@@ -25,7 +33,7 @@ static void add(struct range_check *check, struct bytes stored, const struct val
     uint16_t keys = bucket.staged ? stored_flip(bucket.owner) : bucket.owner;
     if (check->state == NULL) {
         check->state = collection_check_new(&(struct collection_check_config){
-            .memory = check->memory, .ctx = check, .found = on_found});
+            .memory = check->memory, .ctx = check, .found = on_found, .ownerless = on_ownerless});
     }
     if (check->state == NULL) {
         check->failed = true;
@@ -44,8 +52,10 @@ static bool end(struct range_check *check, bool whole)
     if (check->state != NULL && whole)
         checked = collection_check_end(check->state, !check->allows_orphans);
     collection_check_free(check->state);
-    *check =
-        (struct range_check){.memory = check->memory, .ctx = check->ctx, .found = check->found};
+    *check = (struct range_check){.memory = check->memory,
+        .ctx = check->ctx,
+        .found = check->found,
+        .ownerless = check->ownerless};
     return checked;
 }
 

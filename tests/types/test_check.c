@@ -18,7 +18,7 @@ struct trial {
     struct bytes replacement; /* no bytes: it is left out */
     size_t memory; /* 0: enough */
     bool complete;
-    uint64_t broken, orphans;
+    uint64_t broken, orphans, ownerless;
 };
 
 static void on_found(void *ctx, const struct range_finding *finding)
@@ -29,12 +29,19 @@ static void on_found(void *ctx, const struct range_finding *finding)
     trial->orphans += finding->orphans;
 }
 
+static void on_ownerless(void *ctx, uint16_t bucket, const uint8_t id[VALUE_ID_SIZE])
+{
+    (void)id;
+    ASSERT(bucket == BUCKET);
+    ((struct trial *)ctx)->ownerless++;
+}
+
 static struct trial run(const struct shelf *shelf, struct bytes id, struct trial trial)
 {
     size_t given = trial.memory != 0 ? trial.memory : MEMORY, memory = given;
     uint8_t at[PART_KEY_SIZE];
-    struct collection_check *check = collection_check_new(
-        &(struct collection_check_config){.memory = &memory, .ctx = &trial, .found = on_found});
+    struct collection_check *check = collection_check_new(&(struct collection_check_config){
+        .memory = &memory, .ctx = &trial, .found = on_found, .ownerless = on_ownerless});
     if (trial.value.bytes.size > 0)
         collection_check_key(check, BUCKET, bytes_of_text("key"), &trial.value);
     if (trial.second_key) collection_check_key(check, BUCKET, bytes_of_text("more"), &trial.value);
@@ -63,7 +70,7 @@ static struct trial run_with(const struct shelf *shelf, struct trial trial)
 
 static bool is_sound(struct trial trial)
 {
-    return trial.complete && trial.broken == 0 && trial.orphans == 0;
+    return trial.complete && trial.broken == 0 && trial.orphans == 0 && trial.ownerless == 0;
 }
 
 /* Every 40th is too long for a page. */
@@ -147,7 +154,7 @@ Test(check, garbage_is_orphaned_only_without_its_chore)
     cr_assert(shelf_close(&shelf) == OK && shelf.chores.count == 1);
     cr_assert(is_sound(run_with(&shelf, (struct trial){0})));
     struct trial lost = run_with(&shelf, (struct trial){.without_chores = true});
-    cr_assert(lost.broken == 0 && lost.orphans > 0);
+    cr_assert(lost.broken == 0 && lost.orphans > 0 && lost.ownerless == 0, "it still has its key");
 
     struct value header = shelf.value;
     header.bytes.at = memcpy(at, header.bytes.at, header.bytes.size);
@@ -155,7 +162,14 @@ Test(check, garbage_is_orphaned_only_without_its_chore)
     cr_assert_eq(shelf_close(&shelf), OK);
     cr_assert(is_sound(run(&shelf, header.bytes, (struct trial){0})));
     lost = run(&shelf, header.bytes, (struct trial){.without_chores = true});
-    cr_assert(lost.broken == 0 && lost.orphans == shelf.part_count);
+    cr_assert(lost.broken == 0 && lost.orphans == shelf.part_count && lost.ownerless == 1);
+    lost = run(&shelf, header.bytes, (struct trial){.without_chores = true, .memory = 100});
+    cr_assert(!lost.complete && lost.ownerless == 1, "its size does not matter");
+    struct trial unread = {.value = header, .without_chores = true, .memory = 1};
+    cr_assert_eq(run(&shelf, header.bytes, unread).ownerless, 0, "no memory for the header");
+    unread = (struct trial){.value = header, .without_chores = true};
+    unread.value.bytes.size = VALUE_ID_SIZE;
+    cr_assert_eq(run(&shelf, header.bytes, unread).ownerless, 0, "the header is not valid");
     cr_assert_eq(run(&shelf, header.bytes, (struct trial){.value = header}).broken, 1,
         "a header that came back although its pages are about to be removed");
     shelf_deinit(&shelf);

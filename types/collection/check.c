@@ -14,7 +14,9 @@
 #define MALFORMED "a page of the collection is malformed"
 #define MISCOUNTED "the counts of the collection do not match its elements"
 
-/* Comes first in both arrays, which are sorted by it. */
+enum { HEADLESS_MAX = 1 << 15 }; /* a later check names the others */
+
+/* Comes first in all arrays, which are sorted by it. */
 struct name {
     uint8_t at[sizeof(uint16_t) + VALUE_ID_SIZE]; /* bucket, big-endian, and id */
 };
@@ -51,6 +53,12 @@ struct outline {
     bool skipped; /* for lack of memory */
 };
 
+/* Parts without a header. It is kept even if their outline does not fit the memory. */
+struct headless {
+    struct name name;
+    bool has_chore;
+};
+
 struct collection_check {
     struct collection_check_config config;
     void *spare; /* of work */
@@ -59,6 +67,8 @@ struct collection_check {
     bool lacks_headers, lacks_parts; /* for lack of memory */
     struct outline open; /* gets the parts that arrive now */
     ARRAY(struct outline) unreached;
+    ARRAY(struct headless) headless;
+    bool has_invalid_header; /* any parts may be its own */
 };
 
 struct walk {
@@ -227,6 +237,8 @@ static void close_outline(struct collection_check *check)
     if (outline->parts.count == 0 && !outline->skipped) return;
     struct header *header = find_header(check, &outline->name);
     if (header != NULL) walk_header(check, header, outline);
+    if (header == NULL && check->headless.count < HEADLESS_MAX && ARRAY_ROOM(&check->headless, 1))
+        check->headless.at[check->headless.count++] = (struct headless){.name = outline->name};
     /* the rest of a broken collection is no finding of its own */
     if (outline->reached < outline->parts.count && (header == NULL || !header->reported)) {
         if (ARRAY_ROOM(&check->unreached, 1) && take_memory(check, sizeof *outline)) {
@@ -262,6 +274,7 @@ void collection_check_free(struct collection_check *check)
     outline_deinit(check, &check->open);
     free(check->headers.at);
     free(check->unreached.at);
+    free(check->headless.at);
     free(check->spare);
     free(check);
 }
@@ -300,6 +313,7 @@ void collection_check_key(
         work_end(work, &check->spare);
     }
     if (err == ERR_CORRUPT) {
+        check->has_invalid_header = true;
         check->config.found(check->config.ctx,
             &(struct range_finding){.bucket = bucket,
                 .key = key,
@@ -379,6 +393,10 @@ void collection_check_chore(
     struct header *header = find_header(check, &name);
     if (header != NULL && load_u64_be(key.at + VALUE_ID_SIZE) == 0)
         report(check, header, "garbage collection is removing the pages of the collection");
+    struct headless *headless = check->headless.count == 0
+        ? NULL
+        : bsearch(&name, check->headless.at, check->headless.count, sizeof *headless, by_name);
+    if (headless != NULL) headless->has_chore = true;
     struct walk walk = {.outline = check->unreached.count == 0
             ? NULL
             : bsearch(&name, check->unreached.at, check->unreached.count, sizeof(struct outline),
@@ -409,6 +427,16 @@ static void report_orphans(const struct collection_check *check)
     }
 }
 
+static void report_ownerless(const struct collection_check *check)
+{
+    if (check->config.ownerless == NULL || check->has_invalid_header) return;
+    for (size_t i = 0; i < check->headless.count; i++) {
+        const uint8_t *name = check->headless.at[i].name.at;
+        if (!check->headless.at[i].has_chore)
+            check->config.ownerless(check->config.ctx, load_u16_be(name), name + sizeof(uint16_t));
+    }
+}
+
 bool collection_check_end(struct collection_check *check, bool orphans)
 {
     close_outline(check);
@@ -421,6 +449,7 @@ bool collection_check_end(struct collection_check *check, bool orphans)
             walk_header(check, header, &(struct outline){0});
         }
     }
+    if (orphans && !check->lacks_headers) report_ownerless(check);
     if (orphans && !check->lacks_headers && !check->lacks_parts) report_orphans(check);
     return !check->lacks_headers && !check->lacks_parts;
 }

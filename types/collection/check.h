@@ -17,6 +17,7 @@ struct collection_check_config {
     size_t *memory;
     void *ctx;
     void (*found)(void *ctx, const struct range_finding *finding);
+    range_ownerless_fn *ownerless; /* may be NULL */
 };
 
 struct collection_check;

@@ -12,6 +12,7 @@ import sys
 import threading
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import Cluster  # noqa: E402
 from lib import Node, check, eventually, labels, main, run, take_seed, temp_folder  # noqa: E402
 
 TEST_LABELS = ["spread"]
@@ -262,6 +263,58 @@ def test_orphaned_pages_are_found():
         node.start()
         await_scrub(node)
         check(metric(node, "orphaned_pages") == pages and "orphaned" in node.stderr())
+
+
+def page_count(node):
+    return json.loads(node.http("GET", "/status")[2])["collections"]["parts"]
+
+
+def test_orphaned_pages_are_deleted_but_not_those_of_a_running_restore():
+    expected, requests = record_restore()
+    pages = next(each for each in requests if each[2])
+    with Node(args=ARGS) as node:
+        send(node, [requests[0], pages])
+        node.term()
+        await_scrub(node.start())
+        send(node, [*filter(has_headers, requests), requests[-1]])
+        check(content(node.client()) == expected)
+    with Node(args=ARGS) as node:
+        send(node, [requests[0], pages, requests[-1]])
+        orphaned = sum(bucket == PARTS for bucket, _, _ in entries_of(pages[2]))
+        fill(node.client())
+        live, expected = page_count(node) - orphaned, content(node.client())
+        node.term()
+        node.start()
+        eventually(lambda: page_count(node) == live, what="the deletion of %d pages" % orphaned)
+        check(content(node.client()) == expected and stop_and_verify(node).code == 0)
+
+
+@labels("long")
+def test_orphaned_pages_are_deleted_in_a_busy_cluster():
+    """The scrub reads a range for seconds, and so misses collections that are renamed from its end to its start."""
+    _, requests = record_restore()
+    with Cluster(3, args=["--memory", "16MiB"], ranges=2) as cluster:
+        client, filler = cluster.client(), os.urandom(100000)
+        send(cluster[0], [requests[0], next(each for each in requests if each[2]), requests[-1]])
+        eventually(lambda: page_count(cluster[0]) > 0)
+        names = [["{t}%s%d" % (end, number) for end in "az"] for number in range(40)]
+        client.must_all([("SET", "{t}m%d" % number, filler) for number in range(120)])
+        for pair in names:
+            client.must_all(adding(pair[0], "hash", range(600)))
+        rounds = min(metric(node, "scrub_rounds_total") for node in cluster)
+        chance = random.Random(take_seed())
+
+        def churn():
+            pair = chance.choice(names)
+            client.must_all([("RENAME", *pair), *[("SET", "{t}m0", filler)] * 5])
+            pair.reverse()
+            return min(metric(node, "scrub_rounds_total") for node in cluster) >= rounds + 8
+
+        eventually(churn, 300, "eight rounds of the scrub")
+        check(all(len(client.must("HGETALL", pair[0])) == 1200 for pair in names))
+        check(run("verify", back_up(cluster[0])).code == 0)
+        client.must("DEL", *[pair[0] for pair in names])
+        eventually(lambda: not any(page_count(node) for node in cluster), what="no page is left")
 
 
 @labels("long")
