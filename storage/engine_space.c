@@ -12,39 +12,50 @@
 
 enum {
     RETRY_MS = 100, /* an older result of reserving space is no reason to delete a file */
-    SETTLE_MS = 1000, /* for the space of a deleted file to reach the store's reserve */
+    SETTLE_MS = 1000, /* the longest that the space of a deleted file is waited for */
     UNUSED_PAUSE_MS = 250, /* between deletions that nobody waits for */
-    USEFUL_ROOM =
-        32 << 20, /* with less, writers would wait for one small checkpoint after another */
+    /* A reserve that cannot take a memtable of this size is as good as used up. Writers are then told that the disk
+     * is full, and do not wait for one small checkpoint after another. */
+    MEMTABLE_LEAST = 48 << 20,
 };
 
 static uint64_t ms_since_shrinking(const struct engine *engine)
 {
-    if (wal_is_shrinking(engine->wal)) return 0;
     if (engine->shrunk_ns == 0) return UINT64_MAX;
     return (engine_now_ns(engine) - engine->shrunk_ns) / MILLISECOND;
 }
 
-/* The reserve is too small for a write of `size` bytes even with empty memtables. */
+/* A checkpoint alone cannot make enough space for a write of `size` bytes. */
 static bool is_too_small(const struct engine *engine, size_t size)
 {
-    return checkpoint_lacks_room(
-        &engine->checkpoint, engine->config.kv->growth(engine->kv, 1, size));
+    uint64_t bytes = size > MEMTABLE_LEAST ? size : MEMTABLE_LEAST;
+    uint64_t growth = engine->config.kv->growth(engine->kv, 1, bytes);
+    return checkpoint_lacks_room(&engine->checkpoint, growth);
+}
+
+/* The store has not tried to reserve since the file system got the space of a deleted file, which may take a moment. */
+static bool awaits_freed_space(const struct engine *engine)
+{
+    uint64_t looked_ns = atomic_load(&engine->checkpoint.room_looked_ns);
+    return wal_is_shrinking(engine->wal) ||
+        (ms_since_shrinking(engine) < SETTLE_MS &&
+            looked_ns < engine->shrunk_ns + RETRY_MS / 2 * MILLISECOND);
 }
 
 bool engine_expects_room(const struct engine *engine, size_t size)
 {
     if (engine->wal == NULL || atomic_load(&engine->checkpoint.failing)) return false;
-    if (ms_since_shrinking(engine) < SETTLE_MS || !is_too_small(engine, size)) return true;
-    return wal_surplus(engine->wal, engine->config.low_water(engine->config.ctx)) > 0;
+    if (awaits_freed_space(engine) || !is_too_small(engine, size)) return true;
+    /* a file that is being created has taken space, and may be surplus next */
+    return wal_is_growing(engine->wal) ||
+        wal_surplus(engine->wal, engine->config.low_water(engine->config.ctx)) > 0;
 }
 
 /* Returns the LSN up to which the WAL must give up the records that it keeps for readers; 0: it may keep them. */
 static lsn_t given_up_lsn(const struct engine *engine)
 {
     size_t size = engine_write_wait(engine) == ENGINE_WAIT_DISK_SPACE ? engine->waiting_size : 0;
-    bool must = atomic_load(&engine->checkpoint.failing) ||
-        is_too_small(engine, size > USEFUL_ROOM / 2 ? size : USEFUL_ROOM / 2);
+    bool must = atomic_load(&engine->checkpoint.failing) || is_too_small(engine, size);
     return must ? engine->checkpointed : 0;
 }
 

@@ -455,8 +455,7 @@ bool wal_is_shrinking(const struct wal *wal)
     return atomic_load(&wal->filler.deleting) > 0;
 }
 
-/* A slot is being filled and nothing has gone wrong with it: room comes by itself, in milliseconds. */
-bool slots_coming(const struct wal *wal)
+bool wal_is_growing(const struct wal *wal)
 {
     return wal->filler.thread.started && wal->filler.wanted && wal->retry_ns == 0;
 }
@@ -464,7 +463,7 @@ bool slots_coming(const struct wal *wal)
 void slots_await(struct wal *wal)
 {
     struct filler *filler = &wal->filler;
-    ASSERT(slots_coming(wal));
+    ASSERT(wal_is_growing(wal));
     atomic_store(&filler->is_paced, false);
     thread_lock(&filler->thread);
     while (!atomic_load(&filler->ready)) {

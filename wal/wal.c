@@ -360,7 +360,7 @@ enum err wal_admit(struct wal *wal, size_t size)
         slots_maintain(wal);
         fits = slots_suffice(wal, size);
         /* to refuse for want of space that is on its way would be a lie */
-        if (!fits && slots_coming(wal)) return ERR_AGAIN;
+        if (!fits && wal_is_growing(wal)) return ERR_AGAIN;
     }
     if (fits == refused) {
         atomic_store_explicit(&wal->full, !fits, memory_order_relaxed);

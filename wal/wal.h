@@ -165,6 +165,8 @@ lsn_t wal_kept_after(const struct wal *wal);
 uint64_t wal_kept_max(const struct wal *wal);
 /* Bytes that can be appended before wal_kept_after() gives up record `lsn`; 0: it is given up, or trimmed. */
 uint64_t wal_room_keeping(const struct wal *wal, lsn_t lsn);
+/* A file is being created and nothing has gone wrong with it: room comes by itself, in milliseconds. */
+bool wal_is_growing(const struct wal *wal);
 /* The last attempt to create a file has failed, so the WAL must make do with the files that it has. */
 bool wal_cannot_grow(const struct wal *wal);
 

@@ -245,7 +245,7 @@ const struct slot *slot_choose(const struct wal *wal, const struct slot *first, 
 struct slot *slot_take(struct wal *wal, uint64_t span);
 /* How many slots of the list have the full size. */
 uint32_t slots_full_size(const struct wal *wal, const struct slot_list *list);
-/* Blocks until the filler has finished its slot. Call only if slots_coming(). */
+/* Blocks until the filler has finished its slot. Call only if wal_is_growing(). */
 void slots_await(struct wal *wal);
 
 /* Gives slots back that nobody needs any more, takes over what the filler made, and has more made while there are too
@@ -255,8 +255,6 @@ void slots_maintain(struct wal *wal);
 enum err slots_first(struct wal *wal) MUST_CHECK;
 /* Making a slot has ended: takes it as a spare one, or (err) notes when to try again. */
 void slot_made(struct wal *wal, struct slot *slot, enum err err);
-/* A slot is being made and nothing has gone wrong with it: room comes by itself, in milliseconds. */
-bool slots_coming(const struct wal *wal);
 /* Call after `used` or `spare` changed: updates the plan, and the counters that others read. */
 void slots_changed(struct wal *wal);
 /* Used and spare ones. */

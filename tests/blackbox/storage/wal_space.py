@@ -56,9 +56,9 @@ def test_spare_files_give_way_to_data_and_no_write_is_refused() -> None:
         client = node.client()
         write(client, "hot", 520, distinct=5)
         check(wal_bytes(node) > 4 * FILE, "the burst did not grow the WAL")
-        write(client, "data", 330)
+        write(client, "data", 270)
         node.kill9()
-        check_stored(node.start().client(), "data", 330)
+        check_stored(node.start().client(), "data", 270)
 
 
 def test_a_gibibyte_stores_600_mb_after_10_gb_of_overwrites() -> None:
@@ -122,13 +122,13 @@ def test_files_that_are_kept_for_a_stopped_follower_give_way_to_data() -> None:
         leader = cluster.leader_of("data")
         follower = next(node for node in cluster if node is not leader)
         follower.kill9()
-        write(leader.client(), "data", 400)
+        write(leader.client(), "data", 370)
         follower.start()
         cluster.settle()
         cluster.caught_up()
         leader.kill9()
         cluster.wait_writable(follower)
-        check_stored(follower.client(), "data", 400)
+        check_stored(follower.client(), "data", 370)
 
 
 main()
