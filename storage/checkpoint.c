@@ -93,8 +93,8 @@ void checkpoint_room_anew(struct checkpoint *checkpoint, uint64_t size)
 void checkpoint_room_retry(struct checkpoint *checkpoint)
 {
     uint64_t wanted = atomic_load(&checkpoint->room_wanted), ahead = 2 * checkpoint->room_ahead;
-    if (!atomic_load(&checkpoint->room_asked))
-        (void)room_ask(checkpoint, wanted > ahead ? wanted - ahead : 0);
+    /* one byte more, so that a look which has begun already does not count */
+    (void)room_ask(checkpoint, (wanted > ahead ? wanted - ahead : 0) + 1);
 }
 
 void checkpoint_room_release(struct checkpoint *checkpoint, uint64_t size)

@@ -135,7 +135,8 @@ struct engine {
     enum engine_wait waiting_for;
     size_t refused_size; /* of the last write that the disk had no room for, */
     uint64_t refused_until_ns; /* which counts so long */
-    uint64_t shrunk_ns; /* when the WAL was last seen to delete a file; 0: never */
+    uint64_t shrink_due_ns; /* when the WAL next looks for an unused file */
+    bool has_shrunk; /* the WAL has given space to the store, which has yet to ask for it */
     bool full; /* the disk has no room for small writes, or had none and has little */
     enum err failed;
 };

@@ -11,19 +11,12 @@
  * 3. The WAL drops the files that it keeps for lagging replicas and for a continuous backup, the oldest first. */
 
 enum {
-    RETRY_MS = 100, /* an older result of reserving space is no reason to delete a file */
-    SETTLE_MS = 1000, /* the longest that the space of a deleted file is waited for */
+    RETRY_MS = 500, /* an older result of reserving space is no reason to delete a file */
     UNUSED_PAUSE_MS = 250, /* between deletions that nobody waits for */
     /* A reserve that cannot take a memtable of this size is as good as used up. Writers are then told that the disk
      * is full, and do not wait for one small checkpoint after another. */
     MEMTABLE_LEAST = 48 << 20,
 };
-
-static uint64_t ms_since_shrinking(const struct engine *engine)
-{
-    if (engine->shrunk_ns == 0) return UINT64_MAX;
-    return (engine_now_ns(engine) - engine->shrunk_ns) / MILLISECOND;
-}
 
 /* A checkpoint alone cannot make enough space for a write of `size` bytes. */
 static bool is_too_small(const struct engine *engine, size_t size)
@@ -33,19 +26,11 @@ static bool is_too_small(const struct engine *engine, size_t size)
     return checkpoint_lacks_room(&engine->checkpoint, growth);
 }
 
-/* The store has not tried to reserve since the file system got the space of a deleted file, which may take a moment. */
-static bool awaits_freed_space(const struct engine *engine)
-{
-    uint64_t looked_ns = atomic_load(&engine->checkpoint.room_looked_ns);
-    return wal_is_shrinking(engine->wal) ||
-        (ms_since_shrinking(engine) < SETTLE_MS &&
-            looked_ns < engine->shrunk_ns + RETRY_MS / 2 * MILLISECOND);
-}
-
 bool engine_expects_room(const struct engine *engine, size_t size)
 {
     if (engine->wal == NULL || atomic_load(&engine->checkpoint.failing)) return false;
-    if (awaits_freed_space(engine) || !is_too_small(engine, size)) return true;
+    if (engine->has_shrunk || wal_is_shrinking(engine->wal) || !is_too_small(engine, size))
+        return true;
     /* a file that is being created has taken space, and may be surplus next */
     return wal_is_growing(engine->wal) ||
         wal_surplus(engine->wal, engine->config.low_water(engine->config.ctx)) > 0;
@@ -63,24 +48,24 @@ void engine_shrink_wal(struct engine *engine, uint64_t unused_ms)
 {
     struct checkpoint *checkpoint = &engine->checkpoint;
     struct wal *wal = engine->wal;
-    if (wal_is_shrinking(wal)) {
-        engine->shrunk_ns = engine_now_ns(engine);
+    if (wal_is_shrinking(wal)) return;
+    if (!atomic_load(&checkpoint->room_short)) {
+        engine->has_shrunk = false;
+        if (engine_now_ns(engine) < engine->shrink_due_ns) return;
+        engine->shrink_due_ns = engine_now_ns(engine) + UNUSED_PAUSE_MS * MILLISECOND;
+        wal_shrink_unused(wal, unused_ms * MILLISECOND);
         return;
     }
-    bool is_short = atomic_load(&checkpoint->room_short);
-    lsn_t lsn = is_short ? given_up_lsn(engine) : 0;
-    uint64_t surplus = wal_surplus(wal, lsn);
-    if (surplus == 0) return;
-    if (!is_short) {
-        if (ms_since_shrinking(engine) < UNUSED_PAUSE_MS) return;
-        wal_shrink_unused(wal, unused_ms * MILLISECOND);
-    } else if (atomic_load(&checkpoint->room_looked_ns) <= engine->shrunk_ns ||
-        checkpoint_room_age_ms(checkpoint) > RETRY_MS) {
+    lsn_t lsn = given_up_lsn(engine);
+    if (!engine->has_shrunk && (wal_surplus(wal, lsn) == 0 || atomic_load(&checkpoint->room_asked)))
+        return;
+    bool is_stale = engine->has_shrunk || checkpoint_room_age_ms(checkpoint) > RETRY_MS;
+    if (is_stale) {
         checkpoint_room_retry(checkpoint);
     } else {
         wal_shrink(wal, lsn);
     }
-    if (wal_surplus(wal, lsn) < surplus) engine->shrunk_ns = engine_now_ns(engine);
+    engine->has_shrunk = !is_stale;
 }
 
 /* No checkpoint frees a WAL file of the transaction before its last entry is logged, so all of them must fit at once.
