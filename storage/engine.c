@@ -258,8 +258,7 @@ static uint64_t bytes_to_store(const struct layer *layer)
     return layer_bytes(layer) + (layer->long_bytes < most ? layer->long_bytes : most);
 }
 
-/* By how much the store may have to grow for what is in memory and `size` bytes more. */
-static uint64_t growth_with(struct engine *engine, size_t size)
+uint64_t engine_growth(struct engine *engine, size_t size)
 {
     uint64_t entries = memtable_count(engine->active.memtable) + 1;
     uint64_t bytes = bytes_to_store(&engine->active) + size;
@@ -275,7 +274,7 @@ static uint64_t growth_with(struct engine *engine, size_t size)
 static bool lacks_room(struct engine *engine, size_t size)
 {
     if (engine->config.kv->growth == NULL) return false;
-    return checkpoint_lacks_room(&engine->checkpoint, growth_with(engine, size)) &&
+    return checkpoint_lacks_room(&engine->checkpoint, engine_growth(engine, size)) &&
         !engine_expects_room(engine, size);
 }
 
@@ -373,7 +372,7 @@ static void promise_room(struct engine *engine, uint64_t growth)
 static enum err admit_growth(struct engine *engine, size_t size)
 {
     if (engine->config.kv->growth == NULL) return OK;
-    uint64_t growth = growth_with(engine, size);
+    uint64_t growth = engine_growth(engine, size);
     promise_room(engine, growth);
     enum err err = checkpoint_room(&engine->checkpoint, growth);
     return err == ERR_FULL && engine_expects_room(engine, size) ? ERR_AGAIN : err;
@@ -382,7 +381,7 @@ static enum err admit_growth(struct engine *engine, size_t size)
 void engine_reserve_anew(struct engine *engine)
 {
     if (engine->config.kv->growth == NULL) return;
-    checkpoint_room_anew(&engine->checkpoint, growth_with(engine, 0));
+    checkpoint_room_anew(&engine->checkpoint, engine_growth(engine, 0));
 }
 
 /* ERR_AGAIN: a checkpoint makes room, or finds out that there is none. */
@@ -429,7 +428,7 @@ static enum err admit(struct engine *engine, size_t size, bool removal)
 /* Who was refused may not ask again before somebody tells that writes are taken. */
 static void look_again(struct engine *engine)
 {
-    if (engine->config.kv->growth != NULL) promise_room(engine, growth_with(engine, 0));
+    if (engine->config.kv->growth != NULL) promise_room(engine, engine_growth(engine, 0));
     engine->full = lacks_room(engine, engine->full ? ROOM_AT_LAST : SMALL_WRITE);
     if (engine->full && checkpoint_room_age_ms(&engine->checkpoint) >= FULL_LOOK_MS)
         engine_reserve_anew(engine);
@@ -463,9 +462,7 @@ enum err engine_admit(struct engine *engine, size_t size)
 
 bool engine_reserve_large(struct engine *engine, size_t size)
 {
-    if (engine->config.kv->growth == NULL) return true;
-    return engine_fits_large(engine, growth_with(engine, size), size) &&
-        admit_growth(engine, size) != ERR_FULL;
+    return engine_fits_large(engine, size) && admit_growth(engine, size) != ERR_FULL;
 }
 
 enum err engine_admit_removal(struct engine *engine, size_t size)

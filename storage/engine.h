@@ -115,6 +115,8 @@ enum err engine_admit_removal(struct engine *engine, size_t size) MUST_CHECK;
 /* For a transaction of several WAL records: begins to reserve its space in the store, and does not wait for that.
  * False: the disk cannot hold it in both the store and the WAL. */
 bool engine_reserve_large(struct engine *engine, size_t size);
+/* Returns whether such a write has to wait, because it fits only when a checkpoint has freed WAL files. Starts that. */
+bool engine_delays_large(struct engine *engine, size_t size);
 enum engine_wait {
     ENGINE_WAIT_NONE,
     ENGINE_WAIT_WAL,

@@ -156,6 +156,8 @@ enum err layer_apply(struct memtable *memtable, struct engine *owner, const stru
 uint64_t engine_now_ns(const struct engine *engine);
 /* The store can take no more checkpoints, whatever thread has found that out. */
 bool engine_is_condemned(const struct engine *engine);
+/* By how much the store may have to grow for what is in memory and `size` bytes more. */
+uint64_t engine_growth(struct engine *engine, size_t size);
 /* Reserves disk space for what is in memory now, and not for what there was at most. */
 void engine_reserve_anew(struct engine *engine);
 /* Sets `full` by the threshold at which a full disk recovers, since the disk may have been full before a restart. */
@@ -180,8 +182,8 @@ bool engine_is_compacting(const struct engine *engine);
 bool engine_expects_room(const struct engine *engine, size_t size);
 /* From engine_tick(): deletes a WAL file if the store needs its space, or if it has been unused for `unused_ms`. */
 void engine_shrink_wal(struct engine *engine, uint64_t unused_ms);
-/* Returns whether the disk has space for a transaction of `size` bytes in the WAL, and for the store's `growth`. */
-bool engine_fits_large(struct engine *engine, uint64_t growth, size_t size);
+/* Returns whether the disk has space for a transaction of `size` bytes in the WAL and in the store. */
+bool engine_fits_large(struct engine *engine, size_t size);
 
 /* ---- engine_patch.c ---- */
 

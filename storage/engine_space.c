@@ -68,17 +68,45 @@ void engine_shrink_wal(struct engine *engine, uint64_t unused_ms)
     engine->has_shrunk = !is_stale;
 }
 
-/* No checkpoint frees a WAL file of the transaction before its last entry is logged, so all of them must fit at once.
- * The store may have reserved the space for them when the memtable was larger. */
-bool engine_fits_large(struct engine *engine, uint64_t growth, size_t size)
+/* No checkpoint frees a WAL file of a transaction before its last entry is logged, so all of them must fit at once. */
+static uint64_t wal_need(const struct engine *engine, size_t size)
+{
+    return size + 4 * (uint64_t)wal_record_size_max(engine->wal);
+}
+
+/* The disk space that the store and the WAL could use if the WAL kept no record up to `lsn`. */
+static uint64_t space_after(const struct engine *engine, lsn_t lsn)
+{
+    return engine->config.kv->available(engine->kv) + wal_surplus(engine->wal, lsn);
+}
+
+bool engine_delays_large(struct engine *engine, size_t size)
 {
     const struct kv_ops *ops = engine->config.kv;
-    if (ops->available == NULL) return true;
-    uint64_t of_wal = size + 4 * (uint64_t)wal_record_size_max(engine->wal);
-    uint64_t available =
-        ops->available(engine->kv) + wal_surplus(engine->wal, engine->checkpointed);
-    if (available < growth + of_wal) return false;
-    if (available < atomic_load(&engine->checkpoint.room) + of_wal)
+    if (ops->available == NULL || atomic_load(&engine->checkpoint.failing)) return false;
+    lsn_t applied = engine->config.low_water(engine->config.ctx);
+    size_t stored_size = size + size / 4; /* pages have headers and keys */
+    bool delays =
+        wal_surplus(engine->wal, applied) > wal_surplus(engine->wal, engine->checkpointed) &&
+        space_after(engine, engine->checkpointed) <
+            engine_growth(engine, stored_size) + wal_need(engine, stored_size) &&
+        space_after(engine, applied) >= ops->growth(engine->kv, 1, size) + wal_need(engine, size);
+    if (!delays) return false;
+    engine->seal_wanted = true;
+    engine->waiting_for = ENGINE_WAIT_DISK_SPACE;
+    engine->waiting_since_ns = engine_now_ns(engine);
+    engine->waiting_size = 0;
+    return true;
+}
+
+bool engine_fits_large(struct engine *engine, size_t size)
+{
+    if (engine->config.kv->available == NULL) return true;
+    uint64_t growth = engine_growth(engine, size), of_wal = wal_need(engine, size);
+    uint64_t space = space_after(engine, engine->checkpointed);
+    if (space < growth + of_wal) return false;
+    /* the store may have reserved the WAL's part for an earlier write */
+    if (space < atomic_load(&engine->checkpoint.room) + of_wal)
         checkpoint_room_release(&engine->checkpoint, growth);
     return true;
 }

@@ -187,6 +187,8 @@ enum err node_admit(struct node *node, size_t size)
     }
     enum err err = engine_admit(node->host.engine, logged_size(node, size));
     if (err == OK && is_unaffordable(node, size)) return ERR_AGAIN;
+    if (err == OK && size > record_max(node) && engine_delays_large(node->host.engine, size))
+        return ERR_AGAIN;
     /* who waits for a log that the disk has no room for is refused as well, only later; and a node whose
      * writers have waited for long hands its ranges over, too */
     bool starved = err == ERR_AGAIN &&

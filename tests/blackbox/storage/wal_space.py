@@ -72,9 +72,10 @@ def test_a_gibibyte_stores_600_mb_after_10_gb_of_overwrites() -> None:
 
 def test_large_writes_take_the_space_of_spare_files() -> None:
     with volume(900) as data, Node(data=data, args=["--memory", "96MiB"]) as node:
-        client, value = node.client(), os.urandom(100 * MIB)
-        write(client, "hot", 900, distinct=5)
-        client.must("SET", "large", value)
+        client, value = node.client(), b"x" * (100 * MIB)
+        for _ in range(3):  # the WAL's files are spare, or a checkpoint has yet to free them
+            write(client, "hot", 800, distinct=5)
+            client.must("SET", "large", value)
         node.kill9()
         check(node.start().client().must("GET", "large") == value)
 
