@@ -16,7 +16,7 @@
 enum {
     ZFS_MAGIC = 0x2fc12fc1,
     COPY_MAX = 1 << 30, /* a larger file would delay the start for too long */
-    FREE_LEAST = 64 << 20, /* beside the copy, which lacks the space that the store had reserved */
+    FREE_LEAST = 64 << 20, /* that a copy leaves to others */
     CHUNK_SIZE = 1 << 20,
     SPARE_SIZE = 256 << 10,
 };
@@ -33,6 +33,11 @@ static bool is_nocow(int fd)
 {
     int flags = 0;
     return ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0 && (flags & FS_NOCOW_FL) != 0;
+}
+
+bool in_place_frees_holes(int fd)
+{
+    return !is_on(fd, BTRFS_SUPER_MAGIC);
 }
 
 void in_place_mark(int folder_fd)
@@ -78,13 +83,16 @@ static bool replace_by_copy(int folder_fd, const char *name, int from)
 {
     struct stat file;
     struct statfs disk;
-    if (fstat(from, &file) != 0 || file.st_size > COPY_MAX || fstatfs(from, &disk) != 0 ||
-        disk.f_bavail * (uint64_t)disk.f_bsize < (uint64_t)file.st_size + FREE_LEAST)
+    if (fstat(from, &file) != 0 || file.st_size > COPY_MAX || fstatfs(from, &disk) != 0)
         return false;
+    /* the store has blocks behind its end, for the writes that are only in the WAL */
+    off_t space = file.st_blocks * 512 > file.st_size ? file.st_blocks * 512 : file.st_size;
+    if (disk.f_bavail * (uint64_t)disk.f_bsize < (uint64_t)space + FREE_LEAST) return false;
     log_info("copying a file once, so that btrfs overwrites it in place", "file=%s", name);
     int to = openat(folder_fd, copy_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (to < 0) return false;
-    bool replaced = fchown(to, file.st_uid, (gid_t)-1) == 0 && copy_bytes(from, to) &&
+    bool replaced = fchown(to, file.st_uid, (gid_t)-1) == 0 &&
+        (space == 0 || fallocate(to, FALLOC_FL_KEEP_SIZE, 0, space) == 0) && copy_bytes(from, to) &&
         renameat(folder_fd, copy_name, folder_fd, name) == 0 && fsync(folder_fd) == 0;
     close(to);
     if (!replaced) (void)unlinkat(folder_fd, copy_name, 0);

@@ -1,9 +1,13 @@
 #ifndef STORAGE_IN_PLACE_H
 #define STORAGE_IN_PLACE_H
 
+#include <stdbool.h>
+
 /* A node survives a full disk because it overwrites blocks that it already has. Btrfs needs new blocks for that, unless
  * the file has the attribute NOCOW. Only an empty file can get it, and a new file inherits it from its directory. */
 
+/* Returns whether a hole that is punched into the file frees blocks at once. Btrfs frees only whole extents, later. */
+bool in_place_frees_holes(int fd);
 /* On btrfs, gives the directory that attribute. Does nothing on other file systems. */
 void in_place_mark(int folder_fd);
 /* Btrfs never overwrites a tiny file in place, whatever its attributes are, and needs a free block for a moment. So a

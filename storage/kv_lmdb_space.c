@@ -6,6 +6,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "storage/in_place.h"
 #include "storage/kv_lmdb_internal.h"
 
 /* The disk space of the store's file.
@@ -357,6 +358,7 @@ static bool spare_find(struct kv *kv, struct spare *spare)
 /* Gives `size` bytes of free pages to the file system, if there are so many. Returns how many. */
 static uint64_t give_up(struct kv *kv, struct spare *spare, uint64_t size)
 {
+    if (!in_place_frees_holes(kv->file)) return 0;
     uint64_t before = blocks_of(kv), given = 0;
     while (given < size && spare_find(kv, spare)) {
         uint64_t count = spare->end - spare->from;
@@ -483,7 +485,7 @@ bool lmdb_lend(struct kv *kv)
     if (size > most) size = most;
     uint64_t given = size == 0 ? 0 : give_up(kv, &spare, size);
     free(spare.pages.marks);
-    if (given < size && kv->reserved > end) {
+    if (given < size && kv->reserved > end && in_place_frees_holes(kv->file)) {
         uint64_t rest = size - given, before = blocks_of(kv);
         cut_ahead(kv, kv->reserved - end > rest ? kv->reserved - rest : end);
         uint64_t now = blocks_of(kv);

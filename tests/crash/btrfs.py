@@ -55,7 +55,10 @@ def older_directory(folder: str) -> str:
     with Node(args=ARGS) as node:
         store(node, 300)
         node.kill9()
-        return shutil.copytree(node.data, os.path.join(folder, "data"))
+        data = shutil.copytree(node.data, os.path.join(folder, "data"))
+        reserved = os.stat(node.data + "/db/data.mdb").st_blocks * 512
+        subprocess.run(["fallocate", "--keep-size", "--length", str(reserved), data + "/db/data.mdb"], check=True)
+        return data
 
 
 def survive_a_full_disk(node: Node, folder: str) -> None:
