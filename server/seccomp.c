@@ -7,6 +7,7 @@
 
 #include <asm/termbits.h>
 #include <errno.h>
+#include <linux/fs.h>
 #include <sched.h>
 #include <seccomp.h>
 #include <stdio.h>
@@ -20,7 +21,8 @@ static const char allowed[] =
     "fchown "
     "fcntl fdatasync flock fstat fstatfs fsync ftruncate getcwd getdents64 lseek lstat mkdir "
     "mkdirat newfstatat open openat pread64 pwrite64 pwritev pwritev2 read readlink readlinkat "
-    "readv rename renameat renameat2 rmdir stat statfs statx umask unlink unlinkat write writev "
+    "readv rename renameat renameat2 rmdir stat statfs statx syncfs umask unlink unlinkat write "
+    "writev "
     "io_destroy io_getevents io_setup io_submit "
     /* memory */
     "brk madvise memfd_create mincore mlock mmap mprotect mremap munlock munmap "
@@ -87,6 +89,8 @@ static bool allow_some_uses(scmp_filter_ctx filter)
         allow_with(
             filter, SCMP_SYS(clone), SCMP_A0(SCMP_CMP_MASKED_EQ, CLONE_THREAD, CLONE_THREAD)) &&
         allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, FIONREAD, 0)) &&
+        allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, FS_IOC_GETFLAGS, 0)) &&
+        allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, FS_IOC_SETFLAGS, 0)) &&
         allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, TCGETS, 0)) &&
 #ifdef TCGETS2 /* isatty() since glibc 2.42 */
         allow_with(filter, SCMP_SYS(ioctl), SCMP_A1(SCMP_CMP_EQ, TCGETS2, 0)) &&
