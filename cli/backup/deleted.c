@@ -99,7 +99,7 @@ static enum err show_all(struct restore_input *input)
     input->shows_deleted = err == OK && search.has_shown;
     if (err != OK) s3_hide_versions();
     input->has_lost_latest = err == OK && search.has_deleted && input->deleted == DELETED_AUTO &&
-        (search.is_last_deleted || !search.has_visible_backup);
+        !search.has_visible_backup;
     if (input->shows_deleted) {
         fprintf(stderr,
             "note: %s has files behind delete markers, which are read too; `--deleted no` leaves "
@@ -121,7 +121,14 @@ enum err deleted_open_chain(struct restore_input *input, int64_t time_ms)
         TRY(judge_listing(input,
             s3_list_versions(
                 search.place, BACKUP_NAME_START, latest->text, take_version, &search)));
-        shows = search.is_last_deleted;
+        /* somebody may have deleted the latest backup so that the one before it is restored */
+        shows = search.is_last_deleted && time_ms != INT64_MAX;
+        if (search.is_last_deleted && !shows) {
+            fprintf(stderr,
+                "warning: the newest files of %s are behind delete markers; `--deleted yes` "
+                "includes them\n",
+                input->file);
+        }
     }
     if (shows) TRY(show_all(input));
     return input->shows_deleted ? reopen(input) : OK;

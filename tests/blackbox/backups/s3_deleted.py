@@ -9,7 +9,7 @@ from collections.abc import Iterator
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import s3_servers  # noqa: E402
 from backup_tools import TINY, listed, must, restored, stamp, time_of  # noqa: E402
-from lib import Node, check, labels, main  # noqa: E402
+from lib import Node, check, labels, main, run  # noqa: E402
 from redis_peers import Background, duramen, shipped  # noqa: E402
 
 PLACE = "s3://bucket/prefix"
@@ -34,9 +34,10 @@ def must_restore(keys: int, *flags: str, place: str = PLACE) -> str:
 def test_deleted_backups_are_restored() -> None:
     with three_backups() as (_, s3, names):
         s3.delete(names[2])
-        check("delete markers" in must_restore(3))
-        must_restore(2, "--deleted", "no")
-        must("verify", PLACE, code=3, says="are deleted")
+        check("--deleted yes" in must_restore(2) and must_restore(2, "--deleted", "no") == "", "a deletion may be deliberate")
+        check("--deleted yes" in must("verify", PLACE, says="2 full backups").err)
+        must_restore(3, "--deleted", "yes")
+        must_restore(3, "--at", stamp(time_of(names[2]) + 1))
         s3.objects[names[2]] = b"ransom note"
         for name in names * 2:
             s3.delete(name)
@@ -103,11 +104,11 @@ def test_a_deleted_log_undoes_a_flush() -> None:
             s3.objects, s3.history = dict(whole), {}
             for name in lost:
                 s3.delete(name)
-            must_restore(1)
+            must_restore(1, "--deleted", "yes")
             must_restore(3, "--before", flush)
             must("verify", PLACE, "--deleted", "yes", says="sound")
             if lost[0].endswith((".log", ".backup")) and lost != [min(whole)]:
-                must("verify", PLACE, code=3, says="--deleted yes")
+                check("--deleted yes" in run("verify", PLACE).err, lost)
 
 
 main()
