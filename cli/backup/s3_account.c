@@ -125,51 +125,45 @@ static bool has(const json_t *section, const char *name)
     return s3_profile_get(section, name)[0] != '\0';
 }
 
-/* Returns the setting for which AWS's tools would take an identity in a way that is not built in, or NULL. The manual
- * advises a credential_process for SSO, and tools that provide one leave the settings of SSO beside it. */
-static const char *find_unsupported(const struct s3_profile *profile, bool has_web_identity)
+static enum err refuse_source(const struct s3_profile *profile, const char *setting)
 {
-    const json_t *settings = profile->settings;
-    if (has(settings, "role_arn") && !has(settings, "web_identity_token_file")) {
-        if (has(settings, "source_profile")) return "source_profile";
-        if (has(settings, "credential_source")) return "credential_source";
-        if (!has_web_identity) return "role_arn without a web identity";
-    }
-    if (has_web_identity || has(settings, "credential_process")) return NULL;
-    if (has(settings, "sso_account_id")) return "sso_account_id";
-    if (has(settings, "sso_role_name")) return "sso_role_name";
-    return has(settings, "login_session") && !has(profile->credentials, "aws_access_key_id")
-        ? "login_session"
-        : NULL;
+    return s3_fail(ERR_INVALID,
+        "the profile %s has a %s, which is not supported; use a profile whose "
+        "credential_process is `aws configure export-credentials --profile %s`",
+        profile->name, setting, profile->name);
 }
 
-/* Uses the first source that is set, in botocore's order. If that fails, no other identity takes its place. */
+/* Uses the first source that is set. If that fails, no other identity takes its place. Unlike in botocore, keys and a
+ * credential_process come before SSO, because the tools that provide them leave the settings of SSO beside them. */
 static enum err find_keys(
     struct s3_account *account, const struct s3_profile *profile, bool is_patient)
 {
+    static const char *const logins[] = {"sso_account_id", "sso_role_name", "login_session"};
     char agent[S3_URL_SIZE];
     struct s3_keys *keys = &account->keys;
     const json_t *settings = profile->settings;
     const char *key_id = s3_setting("AWS_ACCESS_KEY_ID", NULL);
     const char *token_file = s3_setting(
         "AWS_WEB_IDENTITY_TOKEN_FILE", s3_profile_get(settings, "web_identity_token_file"));
-    const char *unsupported = find_unsupported(profile, token_file[0] != '\0');
     if (key_id != NULL) {
         return set_keys(keys, key_id, s3_setting("AWS_SECRET_ACCESS_KEY", ""),
             s3_setting("AWS_SESSION_TOKEN", s3_setting("AWS_SECURITY_TOKEN", "")));
     }
-    if (unsupported != NULL) {
-        return s3_fail(ERR_INVALID,
-            "the profile %s has a %s, which is not supported; use a profile whose "
-            "credential_process is `aws configure export-credentials --profile %s`",
-            profile->name, unsupported, profile->name);
-    }
     if (token_file[0] != '\0') return use_web_identity(account, profile, token_file, is_patient);
+    if (has(settings, "role_arn")) {
+        return refuse_source(profile,
+            has(settings, "source_profile")          ? "source_profile"
+                : has(settings, "credential_source") ? "credential_source"
+                                                     : "role_arn without a web identity");
+    }
     if (has(profile->credentials, "aws_access_key_id"))
         return take_stored_keys(keys, profile->credentials);
+    if (has(settings, "aws_access_key_id")) return take_stored_keys(keys, settings);
     if (has(settings, "credential_process"))
         return run_process(keys, s3_profile_get(settings, "credential_process"));
-    if (has(settings, "aws_access_key_id")) return take_stored_keys(keys, settings);
+    for (size_t i = 0; i < sizeof logins / sizeof *logins; i++) {
+        if (has(settings, logins[i])) return refuse_source(profile, logins[i]);
+    }
     /* the keys may be in the part of the files that is missing or malformed */
     if (profile->flaw[0] != '\0')
         return s3_fail(ERR_INVALID, "S3 needs credentials, but %s; correct that", profile->flaw);

@@ -85,23 +85,29 @@ static enum err find_configured(
     const char *url =
         s3_setting(service == S3_SERVICE_S3 ? "AWS_ENDPOINT_URL_S3" : "AWS_ENDPOINT_URL_STS",
             s3_setting("AWS_ENDPOINT_URL", ""));
-    bool ignores = is_true("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", profile->settings,
-        "ignore_configured_endpoint_urls");
-    if ((ignores || url[0] == '\0') && profile->flaw[0] != '\0')
-        return s3_fail(ERR_INVALID, "%s, so the endpoint is unknown; correct that", profile->flaw);
+    const char *nested = s3_profile_get(json_object_get(profile->settings, name), "endpoint_url");
+    bool is_flawed = profile->flaw[0] != '\0';
+    *url_out = "";
+    if (is_true("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", profile->settings,
+            "ignore_configured_endpoint_urls"))
+        return OK;
+    if (url[0] == '\0' && profile->has_endpoint_plugin) url = nested;
     if (url[0] == '\0')
         url = s3_profile_get(json_object_get(profile->services, name), "endpoint_url");
-    if (url[0] == '\0') url = s3_profile_get(profile->settings, "endpoint_url");
+    if (url[0] == '\0' && !(is_flawed && s3_profile_get(profile->settings, "services")[0] != '\0'))
+        url = s3_profile_get(profile->settings, "endpoint_url");
+    if (url[0] == '\0' && is_flawed && profile->may_have_endpoint)
+        return s3_fail(ERR_INVALID, "%s, so the endpoint is unknown; correct that", profile->flaw);
     /* AWS's tools would go to AWS, which the user clearly does not want */
-    if (url[0] == '\0' && !ignores &&
-        (s3_profile_get(profile->misnamed, "endpoint_url")[0] != '\0' ||
-            s3_profile_get(json_object_get(profile->settings, name), "endpoint_url")[0] != '\0')) {
+    if (url[0] == '\0' &&
+        (s3_profile_get(profile->misnamed, "endpoint_url")[0] != '\0' || nested[0] != '\0')) {
         return s3_fail(ERR_INVALID,
             "AWS's tools ignore the endpoint_url of the profile %s where it is written; put it "
             "directly under [profile %s] in the config file, or set AWS_ENDPOINT_URL",
             profile->name, profile->name);
     }
-    *url_out = ignores ? "" : url;
+    if (is_flawed && service == S3_SERVICE_S3) fprintf(stderr, "warning: %s\n", profile->flaw);
+    *url_out = url;
     return OK;
 }
 

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/option.h"
 #include "base/text.h"
 #include "cli/backup/s3.h"
 
@@ -116,7 +117,12 @@ static enum err read_file(struct s3_profile *profile, int which, const char *typ
     expand_home(typed, path);
     enum err err = input_read(path, FILE_MAX, INPUT_TEXT, &file);
     profile->files[which] = json_object();
-    if (err == OK) err = parse(profile, path, buffer_view(&file.content), profile->files[which]);
+    if (err == OK) {
+        struct bytes text = buffer_view(&file.content);
+        profile->may_have_endpoint |= text.size > 0 &&
+            memmem(text.at, text.size, "endpoint_url", strlen("endpoint_url")) != NULL;
+        err = parse(profile, path, text, profile->files[which]);
+    }
     input_deinit(&file);
     if (err == OK || err == ERR_NOT_FOUND) return OK;
     if (err == ERR_NOMEM) return s3_fail(err, "out of memory");
@@ -124,6 +130,7 @@ static enum err read_file(struct s3_profile *profile, int which, const char *typ
         return s3_fail(ERR_INVALID, "%s %s", path, file.why);
     if (access(path, R_OK) == 0) {
         snprintf(profile->flaw, sizeof profile->flaw, "%.200s %.200s", path, file.why);
+        profile->may_have_endpoint = true;
     } else if (access(path, F_OK) == 0 && !has_warned[which]) {
         fprintf(
             stderr, "warning: S3 is used without the settings of %s, which %s\n", path, file.why);
@@ -156,12 +163,26 @@ enum err s3_profile_read(struct s3_profile *profile_out)
     self->credentials = find_section(self->files[CREDENTIALS], "", self->name);
     json_t *prefixed = find_section(self->files[CREDENTIALS], "profile ", self->name);
 
-    /* 0.9.0 took misnamed sections, so each still stands in for a missing one, except for the endpoint */
+    self->has_endpoint_plugin =
+        strstr(s3_profile_get(json_object_get(self->files[CONFIG], "plugins"), "endpoint"),
+            "awscli_plugin_endpoint") != NULL;
+
+    /* 0.9.0 took these settings from misnamed sections too. Their endpoint counts only if AWS's tools have no other. */
+    static const char older[] =
+        "aws_access_key_id|aws_secret_access_key|aws_session_token|region|"
+        "credential_process|web_identity_token_file|role_arn|role_session_name";
+    const char *name;
+    json_t *value;
+    bool is_missing = chosen != NULL && config == NULL && self->credentials == NULL;
     self->misnamed = json_object();
-    if (config == NULL) (void)json_object_update(self->misnamed, bare);
-    if (self->credentials == NULL) (void)json_object_update(self->misnamed, prefixed);
-    self->settings = json_copy(self->misnamed);
-    (void)json_object_del(self->settings, "endpoint_url");
+    (void)json_object_update(self->misnamed, bare);
+    (void)json_object_update(self->misnamed, prefixed);
+    self->settings = json_object();
+    json_object_foreach(self->misnamed, name, value)
+    {
+        if (option_word(older, name) >= 0 || (is_missing && strcmp(name, "endpoint_url") == 0))
+            (void)json_object_set(self->settings, name, value);
+    }
     if (self->settings == NULL ||
         (config != NULL && json_object_update(self->settings, config) != 0) ||
         (self->credentials != NULL && json_object_update(self->settings, self->credentials) != 0))
@@ -169,8 +190,8 @@ enum err s3_profile_read(struct s3_profile *profile_out)
 
     const char *services = s3_profile_get(self->settings, "services");
     self->services = find_section(self->files[CONFIG], "services ", services);
-    if (chosen != NULL && config == NULL && self->credentials == NULL &&
-        json_object_size(self->misnamed) == 0) {
+    self->may_have_endpoint |= services[0] != '\0';
+    if (is_missing && json_object_size(self->misnamed) == 0) {
         snprintf(self->flaw, sizeof self->flaw, "AWS's shared files have no profile %s", chosen);
     } else if (services[0] != '\0' && json_object_size(self->services) == 0) {
         snprintf(self->flaw, sizeof self->flaw, "AWS's config file has no section [services %s]",

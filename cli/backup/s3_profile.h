@@ -13,11 +13,12 @@ struct s3_profile {
     json_t *settings; /* of both files; the credentials file wins */
     json_t *credentials; /* the profile's section in the credentials file, or NULL */
     json_t *services; /* the section that the setting `services` names, or NULL */
-    json_t
-        *misnamed; /* [NAME] in config, or [profile NAME] in credentials: AWS's tools ignore them */
-    /* Why AWS's tools would refuse the files; empty if they would not. That does not matter if the environment
-     * has the endpoint and the credentials. */
-    char flaw[INPUT_WHY_SIZE];
+    /* [NAME] in config, or [profile NAME] in credentials: AWS's tools ignore them */
+    json_t *misnamed;
+    char flaw[INPUT_WHY_SIZE]; /* why AWS's tools would refuse the files; empty if they would not */
+    bool may_have_endpoint; /* the files might name one if the flaw were corrected */
+    bool
+        has_endpoint_plugin; /* with it, the AWS CLI takes an endpoint_url under `s3 =` in the profile */
     json_t *files[2]; /* private */
 };
 

@@ -121,7 +121,7 @@ def test_a_container_gets_its_credentials_from_its_agent() -> None:
         must("verify", PLACE, code=1, says="no profile misspelt")
 
 
-def test_the_sources_of_keys_have_the_order_of_aws() -> None:
+def test_the_order_of_the_sources_of_keys() -> None:
     def keys(token: str) -> str:
         return f"aws_access_key_id = key\naws_secret_access_key = secret\n{token and 'aws_session_token = ' + token}\n"
 
@@ -131,7 +131,8 @@ def test_the_sources_of_keys_have_the_order_of_aws() -> None:
     with s3_servers.mock() as s3:
         s3.before = lambda method, target, fields: used.add(fields["X-Amz-Security-Token"])
         os.environ.update(AWS_ACCESS_KEY_ID="", AWS_CONFIG_FILE=folder + "/config", AWS_SHARED_CREDENTIALS_FILE=folder + "/credentials")
-        for config, credentials, token in ((keys("config") + process, keys("file"), "file"), (keys("config") + process, "", "process"),
+        for config, credentials, token in ((keys("config") + process, keys("file"), "file"), (keys("config") + process, "", "config"),
+                                           ("sso_account_id = 1\n", keys("file"), "file"),
                                            ("sso_account_id = 1\n" + process, "", "process"), (keys("config"), keys(""), None)):
             write(folder + "/config", "[default]\n" + config)
             write(folder + "/credentials", "[default]\n" + credentials)
@@ -147,6 +148,8 @@ def test_passing_faults_of_sts_are_waited_for() -> None:
     with s3_servers.mock() as s3:
         s3.sts = lambda form: s3_servers.error(400, faults.pop()) if faults else (200, keys, {})
         os.environ.update(AWS_ACCESS_KEY_ID="", AWS_WEB_IDENTITY_TOKEN_FILE=write(temp_folder() + "/token", "jwt"), AWS_ROLE_ARN="role")
+        must("verify", PLACE, code=1, says="has no backups")
+        os.environ["AWS_CONFIG_FILE"] = write(temp_folder() + "/config", "[default]\nrole_arn = a\nsource_profile = b\n")
         must("verify", PLACE, code=1, says="has no backups")
         faults += ["InvalidIdentityToken"]
         must("verify", PLACE, code=1, says="trust policy")

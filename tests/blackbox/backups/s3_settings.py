@@ -95,9 +95,11 @@ def test_the_endpoints_of_aws() -> None:
 
 
 def test_a_doubtful_setting_does_not_lead_to_aws() -> None:
-    for config, profile, says in (("", "misspelt", "no profile misspelt"), ("[default]\nservices = own", "", "[services own]"),
+    for config, profile, says in (("[profile p]\nendpoint_url = http://x", "misspelt", "no profile misspelt"),
+                                  ("[default]\nendpoint_url = http://x\nservices = own", "", "[services own]"),
+                                  ("[default]\nendpoint_url = http://x\nservices = own\n[services own]\ns3\n a = b", "", "line 5"),
                                   ("[default\nendpoint_url = http://x", "", "line"), ("\0[\0d\0e\0f", "", "config"),
-                                  ("[p]\nendpoint_url = http://x", "p", "ignore the endpoint_url"),
+                                  ("[profile p]\n[p]\nendpoint_url = http://x", "p", "ignore the endpoint_url"),
                                   ("[default]\ns3 =\n  endpoint_url = http://x", "", "ignore the endpoint_url"),
                                   ("[default]\nendpoint_url = http://" + "x" * 2000, "", "too long"),
                                   ("[default]\nregion = example.org/", "", "not the name of a region")):
@@ -106,6 +108,16 @@ def test_a_doubtful_setting_does_not_lead_to_aws() -> None:
         check(chosen.startswith("refused") and says in chosen, config, chosen)
         check(choose(config, "", "bucket", AWS_ENDPOINT_URL="http://y", **environment).bucket == "http://y/bucket", config)
     check("directory buckets" in choose(bucket="a--use1-az4--x-s3").bucket)
+
+
+def test_what_0_9_0_took_still_works_unless_aws_has_another_endpoint() -> None:
+    for config, profile in (("", "unused"), ("[default]\nstray line", ""), ("region = x\n[profile other]", "")):
+        check(choose(config, AWS_PROFILE=profile, AWS_ACCESS_KEY_ID="key").bucket == "https://bucket.s3.us-east-1.amazonaws.com/", config)
+    for config in ("[p]\nendpoint_url = http://x", "[profile p]\nendpoint_url = http://x\n[profile other]\nstray line",
+                   "[plugins]\nendpoint = awscli_plugin_endpoint\n[profile p]\ns3 =\n  endpoint_url = http://x",
+                   "[profile p]\nendpoint_url = http://x\n[p]\nignore_configured_endpoint_urls = true"):
+        check(choose(config, AWS_PROFILE="p").bucket == "http://x/bucket", config)
+    check(choose("[profile p]\n[p]\nregion = as-before", AWS_PROFILE="p").region == "as-before")
 
 
 def test_a_token_goes_without_tls_only_to_a_local_agent() -> None:
