@@ -154,6 +154,8 @@ static void add_command(
     if (self->problem[0] != '\0') {
         set_field(self, "problem", result_text(self->problem));
         buffer_printf(self->text, "; NOT carried: %s", self->problem);
+        fprintf(stderr, "warning: the switch is done, but `%s %s` was not carried: %s\n", words,
+            value, self->problem);
     }
     buffer_puts(self->text, is_carried ? "; carried" : "; this sets it");
     if (per_node && is_carried) buffer_printf(self->text, " to %u of the nodes", self->nodes);
@@ -223,6 +225,12 @@ static bool compare_quota(
     if (strcmp(policy, here.at) != 0)
         add_difference(self, "maxmemory-policy", policy, here.at, bucket);
     if (json_array_size(self->differences) == self->concluded) return true;
+    if (strstr(policy, "-lrm") != NULL) {
+        static const char advice[] = "there is no LRM here, and LRU is the nearest";
+        policy = strcmp(policy, "allkeys-lrm") == 0 ? "allkeys-lru" : "volatile-lru";
+        buffer_printf(self->text, "; %s", advice);
+        set_field(self, "advice", result_text(advice));
+    }
     char limit[VALUE_MAX];
     snprintf(limit, sizeof limit, "BUCKET SET %d MAXBYTES", bucket);
     snprintf(words, sizeof words, "BUCKET SET %d MAXBYTES %s EVICTION", bucket,

@@ -11,7 +11,7 @@ import jsonschema
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, private  # noqa: E402
-from lib import SOURCE, Client, Node, check, eventually, labels, main  # noqa: E402
+from lib import SOURCE, Client, Node, check, eventually, labels, main, skip  # noqa: E402
 from redis_peers import PEERS, SMALL, Background, Peer, duramen, pairs, read  # noqa: E402
 
 CHANGED = {"maxmemory": "104857600", "maxmemory-policy": "allkeys-lfu", "notify-keyspace-events": "g$K", "timeout": "300",
@@ -23,7 +23,9 @@ FLAGS = [word for name, value in CHANGED.items() for word in ("--" + name, *valu
 def switch(peer: Peer, node: Node, *flags: str) -> dict[str, Any]:
     with Background(node, "follow", peer.url) as follower:
         follower.catch_up(peer)
-        result: dict[str, Any] = json.loads(duramen(node, "follow", "--promote", "--pause", "--json", *flags).out)
+        done = duramen(node, "follow", "--promote", "--pause", "--json", *flags)
+    result: dict[str, Any] = json.loads(done.out)
+    check(all(each["problem"] in done.err for each in result["settings"] if "problem" in each), "a failure is no warning", done)
     jsonschema.validate(result, json.loads(read(os.path.join(SOURCE, "docs", "schemas", "follow.json"))))
     return result
 
@@ -76,6 +78,16 @@ def test_a_quota_that_would_evict_is_not_carried() -> None:
             check("INFO" in result["settings_unread"] and result["settings_unread"] in result["done"], result)
             check([quota(node, bucket) for bucket in range(3)] == [(0, b"noeviction")] * 2 + [(5 << 20, b"allkeys-lru")])
             check(node.client().must("LLEN", "list") == 7000)
+
+
+def test_a_policy_of_redis_8_6_becomes_the_nearest_one() -> None:
+    for program in PEERS:
+        with Peer("--maxmemory", "100mb", program=program) as peer, Node(args=SMALL) as node:
+            if peer.client.cmd("CONFIG", "SET", "maxmemory-policy", "allkeys-lrm") == "OK":
+                check("'allkeys-lrm' at the source" in switch(peer, node, "--carry-settings")["done"])
+                check(quota(node, 0) == (100 << 20, b"allkeys-lru"))
+                return
+    skip("PEERS names no Redis 8.6")
 
 
 @labels("long")
