@@ -10,7 +10,7 @@
 /* Makes input->file readable, if it names one deleted object. */
 enum err deleted_find_file(struct restore_input *input) MUST_CHECK;
 /* Opens input->chain. It gets the deleted files too if --deleted says so, if no other full backup is left, or if they
- * have the state of `time_ms`, unless that is INT64_MAX. Sets input->has_lost_latest if all full backups are deleted. */
+ * have the state of `time_ms`, unless that is INT64_MAX. Sets input->has_lost_latest if no full backup is visible. */
 enum err deleted_open_chain(struct restore_input *input, int64_t time_ms) MUST_CHECK;
 /* Like restore_choose(), but tries again with the deleted files if the others lack the state. */
 enum err deleted_choose(struct restore_input *input, int64_t time_ms) MUST_CHECK;
