@@ -79,6 +79,7 @@ const char *endpoint_sentinel_peer(
 {
     struct endpoint own;
     bool needs_name = loop_is_encrypted(&session->conn.stream) &&
+        endpoint_split(self->peer, &own) && is_certified(session, own.host) &&
         !(endpoint_split(self->peer_ip, &own) && is_certified(session, own.host));
     return needs_name || member->peer_ip[0] == '\0' ? member->peer : member->peer_ip;
 }

@@ -288,8 +288,12 @@ def test_a_client_need_not_resolve_the_names_of_peers() -> None:
     with open(hosts, "w") as file:
         file.writelines(f"{SUBNET}{number} container{number}\n" for number in range(1, 254))
     resolving = ["unshare", "--mount", "sh", "-c", f'mount --bind {hosts} /etc/hosts && exec "$@"', "sh"]
+    pki = Pki()
+    context = ssl.create_default_context(cafile=pki.ca)
+    context.check_hostname = False  # as redis-cli; the certificate has neither the containers' names nor their addresses
+    args = ("--requirepass", "secret", "--tls-listen", "0.0.0.0:7382", "--tls-cert", pki.crt("server"), "--tls-key", pki.key("server"))
     for program in (released(PREVIOUS), DURAMEN):
-        with Cluster(0, links=True, args=("--requirepass", "secret"), ranges=4, settle=False) as cluster:
+        with Cluster(0, links=True, args=args, ranges=4, settle=False) as cluster:
             for _ in range(3):
                 node = cluster.add(start=False, wrapper=resolving)
                 node.program = program
@@ -299,9 +303,11 @@ def test_a_client_need_not_resolve_the_names_of_peers() -> None:
             def masters() -> set[str]:
                 hosts_named = set()
                 for node in cluster:
-                    with Client(7379, node.place.address) as client:
-                        client.must("AUTH", "secret")
-                        hosts_named.add(client.must("SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE)[0].decode())
+                    with Client(7379, node.place.address) as plain, Client(7382, node.place.address) as encrypted:
+                        encrypted.socket = context.wrap_socket(encrypted.socket)
+                        for client in plain, encrypted:
+                            client.must("AUTH", "secret")
+                            hosts_named.add(client.must("SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE)[0].decode())
                 return hosts_named
 
             addresses = [node.place.address for node in cluster]
