@@ -12,6 +12,7 @@
 enum {
     NAME_SIZE = 256,
     RETRY_MS = 500,
+    TOO_MANY_REQUESTS = 429, /* clients have used up the user's quota, so the node is in service */
     NODE_PATIENCE_S = 10, /* a node that fails to answer for so long serves nobody */
     API_PATIENCE_S = 30,
     ENDPOINTS_S = 2, /* services need a moment to stop sending new clients to a terminating pod */
@@ -69,12 +70,13 @@ static void remove_dead_surplus(
  * takes the permissions away: the other pods then stop, and could not take the replicas. */
 static void follow_stateful_set(struct drain *drain)
 {
-    char set[NAME_SIZE], why[KUBERNETES_WHY_SIZE];
+    char set[NAME_SIZE], why[KUBERNETES_WHY_SIZE] = "the user is over a quota";
     struct client_request request = {.path = "/status"};
     enum err err = operator_try(drain->nodes, &request);
     json_t *status = operator_json(&request);
     int64_t ordinal = err == OK ? split_pod_name(text_of(status, "node"), set) : -1, pods = 0;
-    err = ordinal < 0 ? ERR_INVALID : kubernetes_replicas(set, &pods, why);
+    err = request.status == TOO_MANY_REQUESTS ? ERR_AGAIN : ERR_INVALID;
+    if (ordinal >= 0) err = kubernetes_replicas(set, &pods, why);
     if (err != OK && err != ERR_INVALID && !drain->has_warned) {
         cli_complain("warning: %s, so a scale-down is not noticed", why);
         drain->has_warned = true;
@@ -110,14 +112,15 @@ static int run_drain(const struct command_line *line)
         buffer_deinit(&request.answer);
         if (err == OK) return result_done("%s may stop now", request.node);
         bool is_needed = strcmp(request.code, "needed") == 0;
+        bool waits = is_needed || request.status == TOO_MANY_REQUESTS;
         bool may_pass = err == ERR_CLOSED || request.status >= 500;
         double now_s = cli_now_s();
-        if (is_needed) answered_s = now_s;
+        if (waits) answered_s = now_s;
         bool is_late =
             input->timeout_ms != 0 && (now_s - drain.began_s) * 1000 >= (double)input->timeout_ms;
-        if (is_late || !(is_needed || may_pass) || now_s - answered_s >= NODE_PATIENCE_S)
+        if (is_late || !(waits || may_pass) || now_s - answered_s >= NODE_PATIENCE_S)
             return cli_fail(request.code, "%s", request.detail);
-        if (is_needed && strcmp(said, request.detail) != 0) {
+        if (waits && strcmp(said, request.detail) != 0) {
             fprintf(stderr, "waiting for %s\n", request.detail);
             snprintf(said, sizeof said, "%s", request.detail);
         }

@@ -179,8 +179,9 @@ static enum need need_of_range(struct server *server, uint16_t id, uint32_t memb
     if (!votes || stays_small || (is_settled && standing_in > voters / 2)) return NEED_NONE;
     if (awaited != NULL) {
         snprintf(drain->why, sizeof drain->why,
-            "range %u would have no majority, because %s is down, stopping or catching up", id,
-            awaited);
+            "range %u would have no majority, because %s is down, stopping, catching up or out of "
+            "disk space",
+            id, awaited);
     } else {
         snprintf(drain->why, sizeof drain->why, "range %u %s", id,
             range->leader == 0 ? "has no leader" : "is changing its replicas");

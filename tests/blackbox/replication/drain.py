@@ -50,6 +50,17 @@ def test_a_drain_waits_while_another_node_is_down_or_drained() -> None:
         check(drains[1 - first].wait(60) == 0)
 
 
+def test_a_drain_outlasts_a_quota() -> None:
+    """Kubernetes stops the pod as soon as its hook fails."""
+    with Cluster(1, ranges=4) as cluster:
+        with cluster[0].client() as client:
+            client.must("ACL", "SETUSER", "default", "maxconnections:1")
+            drain = start_drain(cluster[0])
+            line = (drain.stdout or sys.stdin).readline()
+            check(line.startswith("waiting for"), line)
+        check(drain.wait(30) == 0)
+
+
 def test_a_replacement_is_synced_only_with_its_data() -> None:
     with Cluster(3, ranges=4) as cluster:
         fill_slowly_moving(cluster[1])
