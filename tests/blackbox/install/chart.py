@@ -20,7 +20,7 @@ import yaml
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import private  # noqa: E402
 from containers import NAMESPACE, Kubernetes, possible, read  # noqa: E402
-from control_plane import CHART, api_server, call, need, render  # noqa: E402
+from control_plane import CHART, api_server, call, need, previous_chart, render  # noqa: E402
 from lib import SOURCE, Client, Node, check, eventually, labels, main, skip, temp_folder  # noqa: E402
 from pki import cert  # noqa: E402
 
@@ -51,7 +51,8 @@ def test_the_generated_files_are_current() -> None:
 
 def test_wrong_values_are_refused() -> None:
     need("helm")
-    for values in ("replicaCount=0", "replicas=5", "backup.mode=hourly", "backup.s3.url=bucket", "storage.size=much"):
+    for values in ("replicaCount=0", "replicas=5", "backup.mode=hourly", "backup.s3.url=bucket", "storage.size=much",
+                   "replicaCount=null", "clusterDomain=null", "listenHost=null"):
         check("schema" in call("helm", "template", "duramen", CHART, "--set", values, code=1), values)
 
 
@@ -142,6 +143,24 @@ def test_addresses_fit_with_the_longest_names() -> None:
     with Node(env=settings) as node:
         host = node.client().must("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[0].decode()
         check(host == settings["DURAMEN_ADVERTISE_RESP"].removesuffix(":7379") and host.endswith("n" * 63 + ".svc.cluster.local"), host)
+
+
+def variables_of_a_node(objects: list[Any]) -> list[tuple[str, Any]]:
+    return [(each["name"], each.get("value")) for each in pods_of(objects)["StatefulSet"]["spec"]["containers"][0]["env"]]
+
+
+def test_own_peer_names_are_also_those_for_clients() -> None:
+    """A node refuses a long advertise-resp that does not extend its advertise-peer."""
+    need("helm")
+    objects = render("settings.advertise-peer=$(DURAMEN_NAME).db.example:7381", "r" * 53, "n" * 63)
+    check("DURAMEN_ADVERTISE_RESP" not in dict(variables_of_a_node(objects)))
+
+
+def test_the_hook_can_log_in_as_another_user() -> None:
+    """Server-side apply refuses a variable that is there twice."""
+    need("helm")
+    variables = variables_of_a_node(render("env.DURAMEN_USERNAME=admin,env.DURAMEN_PASSWORD=word"))
+    check([value for name, value in variables if name == "DURAMEN_PASSWORD"] == ["word"], variables)
 
 
 def run_with_tls(domain: str, certified: list[str], values: str = "") -> None:
@@ -246,6 +265,22 @@ def test_an_api_server_takes_the_chart_and_the_manifests() -> None:
         call("helm", "install", "all", CHART, "--set", EVERYTHING + ",auth.password=chosen")
         check(secret("all-duramen")["password"] == b"chosen")
         check("DuramenNoWrites" in call("kubectl", "get", "prometheusrule", "all-duramen", "-o", "yaml"))
+
+
+def test_an_upgrade_from_the_previous_chart_does_not_shrink() -> None:
+    """Its pods have no hook, so they would stop with their replicas."""
+    need("helm", "etcd", "kube-apiserver", "kubectl")
+    if not private():
+        skip("it needs root and namespaces")
+    values = "replicaCount=5,tls.existingSecret=tls,backup.mode=continuous"
+    with api_server() as api:
+        call("helm", "install", "duramen", previous_chart(), "--set", values)
+        path = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/duramen/status"
+        api.must("PATCH", path, {"status": {"replicas": 5, "readyReplicas": 5}})
+        upgrade = ("helm", "upgrade", "duramen", CHART, "--reuse-values", "--set")
+        check("upgrade first" in call(*upgrade, "image.tag=next,replicaCount=3", code=1))
+        call(*upgrade, "image.tag=next")
+        call(*upgrade, "replicaCount=3")
 
 
 def test_a_new_storage_size_keeps_the_pods() -> None:

@@ -17,6 +17,7 @@ import yaml
 from containers import NAMESPACE
 from lib import SOURCE, check, eventually, skip, temp_folder
 from pki import cert
+from released import PREVIOUS, released
 
 CHART = os.path.join(SOURCE, "packaging", "helm", "duramen")
 BRIDGE, PORT = "10.99.0.254", "6443"  # where containers reach the API server
@@ -37,6 +38,16 @@ def call(*command: str, code: int = 0) -> str:
 
 def render(values: str, release: str = "duramen", namespace: str = NAMESPACE, chart: str = CHART) -> list[Any]:
     return [each for each in yaml.safe_load_all(call("helm", "template", release, chart, "-n", namespace, "--set", values)) if each]
+
+
+def previous_chart() -> str:
+    """Returns a folder with the chart of the previous release."""
+    released(PREVIOUS)
+    folder = temp_folder()
+    call("git", "-C", SOURCE, "archive", "--output", folder + "/chart.tar", PREVIOUS + ":packaging/helm/duramen")
+    call("tar", "-C", folder, "-xf", folder + "/chart.tar")
+    os.remove(folder + "/chart.tar")
+    return folder
 
 
 class Api:

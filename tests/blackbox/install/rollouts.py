@@ -12,10 +12,9 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from containers import possible  # noqa: E402
-from control_plane import CHART, api_server, call, need  # noqa: E402
+from control_plane import CHART, api_server, call, need, previous_chart  # noqa: E402
 from kubelet import CONTROLLERS, Kubelet  # noqa: E402
-from lib import SOURCE, Client, ConnectionLost, RespError, check, eventually, main, skip, temp_folder  # noqa: E402
-from released import PREVIOUS, released  # noqa: E402
+from lib import Client, ConnectionLost, RespError, check, eventually, main, skip  # noqa: E402
 from verdict import in_time  # noqa: E402
 
 TEST_LABELS = ["cluster", "long", "serial"]
@@ -184,12 +183,7 @@ def test_scaling_down_removes_members_and_stopping_removes_none() -> None:
 
 
 def test_from_the_chart_of_the_previous_release() -> None:
-    released(PREVIOUS)
-    folder = temp_folder()
-    call("git", "-C", SOURCE, "archive", "--output", folder + "/chart.tar", PREVIOUS + ":packaging/helm/duramen")
-    call("tar", "-C", folder, "-xf", folder + "/chart.tar")
-    os.remove(folder + "/chart.tar")
-    with installed(folder, "previous") as kubelet, writing(kubelet):
+    with installed(previous_chart(), "previous") as kubelet, writing(kubelet):
         kubelet.take_down("duramen-0")
         ready = ("kubectl", "get", "statefulset", "duramen", "-o", "jsonpath={.status.readyReplicas}")
         eventually(lambda: call(*ready) == "2")

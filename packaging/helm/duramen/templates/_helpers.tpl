@@ -141,8 +141,10 @@ terminationMessagePolicy: FallbackToLogsOnError
 
 {{/* The variables with which `duramen` commands log in, and the user's own. */}}
 {{- define "duramen.clientEnv" -}}
+{{- if not (get (.Values.env | default dict) "DURAMEN_PASSWORD") -}}
 - name: DURAMEN_PASSWORD
   valueFrom: {secretKeyRef: {name: {{ include "duramen.secret" . }}, key: password}}
+{{- end }}
 {{- if .Values.tls.existingSecret }}
 - {name: DURAMEN_USE_TLS, value: "yes"}
 {{- with .Values.tls.caKey }}
@@ -170,11 +172,15 @@ resources:
   requests: {storage: {{ .size }}}
 {{- end -}}
 
-{{/* The pods of 0.9.0 have no preStop hook, so nothing else keeps an update from stopping one while another is down. */}}
+{{/* The pods of 0.9.0 have no preStop hook, so nothing else keeps an update from stopping one while another is down,
+or moves the replicas of surplus ones. */}}
 {{- define "duramen.refuseUnsafeUpgrade" -}}
 {{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "duramen.name" .) -}}
 {{- if and $old (not .Values.upgradeWhileDegraded) (not (contains "preStop" (toJson $old.spec.template))) -}}
 {{- $ready := int $old.status.readyReplicas -}}
+{{- if gt $ready (int .Values.replicaCount) -}}
+{{- fail (printf "%d pods are ready, and the surplus ones would stop with their replicas; upgrade first, and lower replicaCount when all pods are replaced" $ready) -}}
+{{- end -}}
 {{- if and (lt $ready (int $old.spec.replicas)) (gt (mul 2 $ready) (int $old.spec.replicas)) -}}
 {{- fail (printf "only %d of %d pods are ready, and this upgrade would stop another; bring the pod back first, or set upgradeWhileDegraded=true" $ready (int $old.spec.replicas)) -}}
 {{- end -}}

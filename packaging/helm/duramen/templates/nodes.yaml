@@ -103,7 +103,7 @@ spec:
             - {name: DURAMEN_PEER, value: "{{ .Values.listenHost }}:7381"}
             - name: DURAMEN_ADVERTISE_PEER
               value: $(DURAMEN_NAME).$(NODES):7381
-            {{- if ne $pods (include "duramen.domain" .) }}
+            {{- if and (ne $pods (include "duramen.domain" .)) (not (hasKey .Values.settings "advertise-peer")) }}
             - name: DURAMEN_ADVERTISE_RESP
               value: $(DURAMEN_NAME).{{ $pods }}:7379
             {{- end }}
