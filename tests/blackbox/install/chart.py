@@ -37,7 +37,8 @@ EVERYTHING = ("replicaCount=5,storage.size=1Ti,storage.className=fast,resources.
               "env.DURAMEN_LOG_FORMAT=json,env.POD_IP.valueFrom.fieldRef.fieldPath=status.podIP,extraVolumes[0].name=aws,"
               "extraVolumes[0].configMap.name=aws,extraVolumeMounts[0].name=aws,extraVolumeMounts[0].mountPath=/aws,"
               "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0].key=db,"
-              "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0].operator=Exists")
+              "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0]."
+              "matchExpressions[0].operator=Exists")
 
 
 def test_the_generated_files_are_current() -> None:
@@ -69,10 +70,12 @@ def test_the_values_of_a_platform_team_reach_the_objects() -> None:
         spec, main = pod["spec"], pod["spec"]["containers"][0]
         check(pod["metadata"]["annotations"] == {"scrape": "true"} and pod["metadata"]["labels"]["team"] == "1", pod)
         check((spec["serviceAccountName"], spec["priorityClassName"]) == ("duramen", "high") and "nodeAffinity" in spec["affinity"], pod)
-        check({"name": "DURAMEN_LOG_FORMAT", "value": "json"} in main["env"] and {"name": "aws", "mountPath": "/aws"} in main["volumeMounts"])
+        check({"name": "DURAMEN_LOG_FORMAT", "value": "json"} in main["env"])
+        check({"name": "aws", "mountPath": "/aws"} in main["volumeMounts"])
     check("podAntiAffinity" in pods_of(objects)["StatefulSet"]["spec"]["affinity"])
     (service,) = (each["spec"] for each in objects if each["kind"] == "Service" and each["metadata"]["name"] == "duramen")
-    check(service["type"] == "LoadBalancer" and service["ports"][0] == {"name": "resp", "port": 6379, "targetPort": 7379, "nodePort": 30079})
+    check(service["type"] == "LoadBalancer")
+    check(service["ports"][0] == {"name": "resp", "port": 6379, "targetPort": 7379, "nodePort": 30079})
     (policy,) = (each["spec"] for each in objects if each["kind"] == "NetworkPolicy")
     check(policy["ingress"][0] == {"from": [{"podSelector": {"matchLabels": {"app.kubernetes.io/name": "duramen"}}}]}, policy)
 

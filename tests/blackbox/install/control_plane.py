@@ -106,5 +106,6 @@ def api_server(controllers: str = "") -> Iterator[Api]:
         eventually(lambda: time.sleep(1) or subprocess.run(create, capture_output=True).returncode == 0, 180, "the API server answers")
         call("kubectl", "label", "namespace", NAMESPACE, "pod-security.kubernetes.io/warn=restricted")
         if controllers:
-            start("kube-controller-manager", "--kubeconfig=config", "--secure-port=0", "--leader-elect=false", "--controllers=" + controllers)
+            start("kube-controller-manager", "--kubeconfig=config", "--secure-port=0", "--leader-elect=false",
+                  "--controllers=" + controllers)
         yield Api(folder + "/ca.crt")

@@ -155,7 +155,8 @@ def test_scaling_down_removes_members_and_stopping_removes_none() -> None:
             check([members(kubelet)[f"duramen-{i}"]["zone"] for i in range(5)] == [f"zone-{i % 3}" for i in range(5)], members(kubelet))
             upgrade("replicaCount=3")
             settle(kubelet, 3, "first")
-            check([(pod.name[-1] in "34", pod.hook_code, pod.exit_codes) for pod in kubelet.all_pods if pod.is_gone] == [(True, 0, [0])] * 2)
+            gone = [(pod.name[-1] in "34", pod.hook_code, pod.exit_codes) for pod in kubelet.all_pods if pod.is_gone]
+            check(gone == [(True, 0, [0])] * 2)
 
             call("kubectl", "scale", "statefulset", "duramen", "--replicas=5")  # on the volumes of before
             settle(kubelet, 5, "first")
