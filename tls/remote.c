@@ -417,7 +417,7 @@ bool remote_send_all(struct remote *remote, struct bytes bytes)
 /* Who trusts nobody gets as far as the server's certificate, or an alert. */
 static bool speaks_tls(const char *address, char *sentence)
 {
-    struct remote_context context;
+    struct remote_context context = {0};
     struct remote remote = {.fd = -1};
     bool speaks = make_context(&context) &&
         reach(&remote, &context, address, PROBE_S, sentence) == ERR_PERMISSION &&

@@ -316,6 +316,9 @@ value may stand in quotes.
 *--zone* ZONE, DURAMEN_ZONE
 	failure domain of this node, such as its rack; replicas are spread over zones
 
+*--kubernetes-service* NAME, DURAMEN_KUBERNETES_SERVICE
+	in a pod without a zone: ask Kubernetes for the zone that this service lists for the pod
+
 *--weight* W, DURAMEN_WEIGHT, default 1
 	this node's share of replicas and leaderships, relative to a node of weight 1
 

@@ -39,7 +39,7 @@ static enum err describe(
     struct bucket_record record = {.id = id, .settings.mode = BUCKET_QUORUM};
     if (!live->is_leaderless) {
         record.settings = (struct bucket_settings){.together = !live->is_spread,
-            .slot = live->is_spread ? 0 : (uint16_t)((live->range - 1U) * (SLOTS / ranges)),
+            .slot = (uint16_t)(live->is_spread ? 0 : (live->range - 1U) * (SLOTS / ranges)),
             .layout = {.flipped = is_flipped, .switched = CLOCK}};
     }
     char name[NAME_SIZE];

@@ -211,7 +211,7 @@ def test_every_setting_has_flag_variable_and_key():
     for name in names:
         check("--%s" % name in text, "the flag of %s is in the help" % name)
     samples = {"advertise-peer": "a:1", "advertise-resp": "a:2", "advertise-http": "a:3",
-               "advertise-tls-resp": "a:6", "advertise-tls-http": "a:7",
+               "advertise-tls-resp": "a:6", "advertise-tls-http": "a:7", "kubernetes-service": "nodes",
                "memory": "1GiB", "log-bytes": "1GiB", "output-limit": "1GiB", "client-memory": "1GiB",
                "listen": "[::1]:1234", "http": "off", "peer": "127.0.0.1:9", "join": "a:1,b:2", "name": "n1", "zone": "z1",
                "replicas": "5", "weight": "2.5", "replace-after": "5s", "forget-after": "5s", "ranges": "128", "log-io": "posix", "io": "posix", "connections": "7",

@@ -31,7 +31,7 @@ def test_an_idle_node_shows_no_iowait() -> None:
 
     def waits_of_all_rings() -> list[int] | None:
         calls = [path.read_text().split() for path in pathlib.Path("/proc/%d/task" % node.pid).glob("*/syscall")]
-        flags = [int(call[4], 16) for call in calls if call[0] == io_uring_enter]
+        flags = [int(call[4], 16) for call in calls if call[0] == io_uring_enter and int(call[3], 16) > 0]  # awaited completions
         return flags if len(flags) == 4 else None
 
     with Node(args=["--io-threads", 3]) as node:
