@@ -65,8 +65,7 @@ static bool delete_orphaned(struct node *node, struct orphan *orphan)
     uint16_t range = orphan->range;
     if (!node_serves(node, range)) return false;
     uint16_t bucket = node_stored_bucket(node, range, NODE_PART_BUCKETS + orphan->bucket);
-    if (!node_is_of_collections(bucket) || node_bucket_lock(node, bucket) != NODE_UNLOCKED)
-        return false;
+    if (!node_is_of_collections(bucket)) return false; /* a regrouping clears that set */
     struct page_list list = {0};
     uint8_t after[DELETED_KEY_SIZE];
     bool more;
