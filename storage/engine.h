@@ -117,6 +117,8 @@ enum err engine_admit_removal(struct engine *engine, size_t size) MUST_CHECK;
 bool engine_reserve_large(struct engine *engine, size_t size);
 /* Returns whether such a write has to wait, because it fits only when a checkpoint has freed WAL files. Starts that. */
 bool engine_delays_large(struct engine *engine, size_t size);
+/* Gives the file system the part of the store's reserve that the memtables and `size` more bytes do not need. */
+void engine_release_reserve(struct engine *engine, size_t size);
 enum engine_wait {
     ENGINE_WAIT_NONE,
     ENGINE_WAIT_WAL,

@@ -110,3 +110,12 @@ bool engine_fits_large(struct engine *engine, size_t size)
         checkpoint_room_release(&engine->checkpoint, growth);
     return true;
 }
+
+void engine_release_reserve(struct engine *engine, size_t size)
+{
+    struct checkpoint *checkpoint = &engine->checkpoint;
+    if (engine->config.kv->release == NULL) return;
+    uint64_t growth = engine_growth(engine, size);
+    if (atomic_load(&checkpoint->room) > growth + 2 * checkpoint->room_ahead)
+        checkpoint_room_release(checkpoint, growth);
+}

@@ -7,7 +7,7 @@
  * the old records are not needed.
  *
  * A large transaction does not fit one record, and only further entries can complete it. So while one holds the log up,
- * the log may outgrow its budget. */
+ * the log may outgrow its budget, and on a full disk gets the space that the store has reserved in excess. */
 
 enum { SPARE_LEAST = 4 }; /* slots: with fewer it is time */
 
@@ -84,4 +84,7 @@ void carry_tick(struct replica_host *host)
         overdraws = overdraws || (group->carried_lsn == 0 && has_partial(group));
     }
     wal_allow_overdraft(engine_wal(host->engine), overdraws);
+    /* the cache has the entries that a leader has reserved space for */
+    if (overdraws && wal_cannot_grow(engine_wal(host->engine)))
+        engine_release_reserve(host->engine, host->cache.bytes);
 }

@@ -50,6 +50,12 @@ def wal_bytes(node: Node) -> int:
     return len(glob.glob(node.data + "/wal/slot-*")) * FILE
 
 
+def compact_and_fill_the_disk(node: Node) -> None:
+    check(run("compact", "--node", node.http_address).code == 0)
+    with open(node.data + ".ballast", "wb") as ballast:
+        os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(node.data).free)
+
+
 @labels("default")
 def test_spare_files_give_way_to_data_and_no_write_is_refused() -> None:
     with volume(600) as data, Node(data=data, args=["--memory", "96MiB"]) as node:
@@ -85,12 +91,24 @@ def test_a_large_write_takes_the_space_that_the_store_has_reserved() -> None:
         client, value = node.client(), b"y" * (190 * MIB)
         # compressed, this leaves most of the space unused that the store reserves for it
         client.must("SET", "larger", b"x" * (420 * MIB))
-        check(run("compact", "--node", node.http_address).code == 0)
-        with open(data + ".ballast", "wb") as ballast:
-            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(data).free)
+        compact_and_fill_the_disk(node)
         client.must("SET", "large", value)
         node.kill9()
         check(node.start().client().must("GET", "large") == value)
+
+
+def test_a_follower_logs_a_large_write_in_the_space_that_its_store_has_reserved() -> None:
+    with volume(1900) as one, volume(1900) as two, Cluster(0, args=["--client-memory", "1GiB"], settle=False) as cluster:
+        for data in (one, two):
+            cluster.add(data=data)
+        cluster.settle()
+        client, value = cluster.leader_of("large").client(), b"y" * (190 * MIB)
+        client.must("SET", "large", b"x" * (420 * MIB))
+        cluster.caught_up()
+        for node in cluster:
+            compact_and_fill_the_disk(node)
+        client.must("SET", "large", value)
+        check(client.must("GET", "large") == value)
 
 
 def test_compact_deletes_spare_files() -> None:
