@@ -6,7 +6,7 @@
 #include "storage/effect.h"
 
 /* The large values whose pages the scrub has found without a key or a GC task. The leader of the range deletes them
- * (cluster/node/txn_gc.c).
+ * (cluster/node/orphaned_pages.c).
  *
  * The scrub reads a range in many snapshots, so it can miss a key that is renamed meanwhile, and what it has found gets
  * old. But a key, page or GC task cannot appear without a put that has the value's id. So the engine notes for each id

@@ -512,7 +512,7 @@ void keepalive_drain_step(struct node *node);
  * node_admit() this does not wait for a checkpoint, and allows 1 MiB on a full disk. */
 bool txn_can_grow(struct node *node, size_t size);
 void txn_remove_expired(struct node *node);
-/* txn_gc.c: deletes some of the orphaned pages that the scrub has found, in the ranges that this node leads. */
+/* orphaned_pages.c: deletes some of the orphaned pages that the scrub has found, in the ranges that this node leads. */
 void txn_delete_orphans(struct node *node);
 void txn_deinit(struct node *node);
 /* After a restart an entry is known to be committed by a later one: puts one behind the last change of the range, which
