@@ -12,6 +12,8 @@
 
 enum {
     SETUP_MS = 60000,
+    FREES_SPACE_MS =
+        5000, /* a replica that is not complete by then may lack the space for its snapshot */
     FINISH_MS = 60000,
     QUIET_MS = 30000,
     BACKUP_MS = 60000,
@@ -161,6 +163,7 @@ static bool run_until_whole(struct sim_cluster *cluster, uint64_t most_ms, const
                 machine->state == MACHINE_JOINING ? machine->join.result.detail : "");
         }
         if (all && monitor_whole(cluster, why, sizeof why)) return true;
+        if (ticks * 10 >= FREES_SPACE_MS) nemesis_free_space(cluster);
         if (ticks * 10 > most_ms) stuck(cluster, what, why);
     }
     return false;

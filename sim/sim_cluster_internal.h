@@ -607,6 +607,8 @@ void nemesis_step(struct sim_cluster *cluster);
 void nemesis_lose_frames(struct sim_cluster *cluster, uint32_t ppm, uint64_t ns);
 /* Ends all faults and starts what is down. */
 void nemesis_heal(struct sim_cluster *cluster);
+/* The operator frees space on small disks, which otherwise take no snapshot of over some 200 KiB. */
+void nemesis_free_space(struct sim_cluster *cluster);
 /* Does what an operator would: starts and replaces machines that need it, with or without chaos. */
 void nemesis_tend(struct sim_cluster *cluster);
 /* The machine's process ended: an operator's request that was sent through it is given up. */

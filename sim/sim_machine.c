@@ -480,10 +480,8 @@ static void join_turn(struct machine *machine)
     if (err == ERR_AGAIN) return;
     sim_cluster_note(cluster, "m%u may not join: %s %s", machine->index, err_name(err),
         machine->join.result.detail);
-    if (strstr(machine->join.result.detail, "lacks the disk space") != NULL) {
-        for (unsigned i = 0; i < cluster->machine_count; i++)
-            sim_kv_clear_disk(cluster->stores, cluster->machines[i].store);
-    }
+    if (strstr(machine->join.result.detail, "lacks the disk space") != NULL)
+        nemesis_free_space(cluster);
     process_ends(machine, false);
     sim_disk_kill(machine->disk);
     /* where an answer got lost, it is not known whether the name is free or to be replaced: both are tried in turn */

@@ -780,9 +780,16 @@ void nemesis_step(struct sim_cluster *cluster)
     membership(cluster);
 }
 
+void nemesis_free_space(struct sim_cluster *cluster)
+{
+    for (unsigned i = 0; i < cluster->machine_count; i++)
+        sim_kv_clear_disk(cluster->stores, cluster->machines[i].store);
+}
+
 void nemesis_heal(struct sim_cluster *cluster)
 {
     struct nemesis *nemesis = &cluster->nemesis;
+    nemesis_free_space(cluster);
     if (cluster->expiry != NULL) expiry_look_at_clocks(cluster->expiry);
     clear_cuts(cluster);
     for (int i = 0; i <= WEATHER_BRITTLE; i++)

@@ -13,15 +13,16 @@
 enum {
     RETRY_MS = 500, /* an older result of reserving space is no reason to delete a file */
     UNUSED_PAUSE_MS = 250, /* between deletions that nobody waits for */
-    /* A reserve that cannot take a memtable of this size is as good as used up. Writers are then told that the disk
-     * is full, and do not wait for one small checkpoint after another. */
+    /* A reserve that cannot take a full memtable, or one of this size, is as good as used up. Writers are then told
+     * that the disk is full, and do not wait for one small checkpoint after another. */
     MEMTABLE_LEAST = 48 << 20,
 };
 
 /* A checkpoint alone cannot make enough space for a write of `size` bytes. */
 static bool is_too_small(const struct engine *engine, size_t size)
 {
-    uint64_t bytes = size > MEMTABLE_LEAST ? size : MEMTABLE_LEAST;
+    uint64_t least = engine->seal_bytes < MEMTABLE_LEAST ? engine->seal_bytes : MEMTABLE_LEAST;
+    uint64_t bytes = size > least ? size : least;
     uint64_t growth = engine->config.kv->growth(engine->kv, 1, bytes);
     return checkpoint_lacks_room(&engine->checkpoint, growth);
 }

@@ -181,6 +181,7 @@ Test(driver, a_leader_whose_disk_has_no_room_hands_over)
         snprintf(key, sizeof key, "%d", i);
         if (err == OK) (void)put(key, 10000);
         run(10);
+        checkpoint(); /* writers wait while a checkpoint could free WAL files */
     }
     cr_assert_eq(err, ERR_FULL);
     int refused_ms = 0;
