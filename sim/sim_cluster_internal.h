@@ -199,7 +199,7 @@ struct masters {
     uint64_t resets;
     struct master_seen {
         uint16_t number;
-        uint64_t starts; /* these two identify the machine's process */
+        uint64_t boot; /* these two identify the process; an older copy repeats the count of starts */
         uint64_t epoch, turn_ns, troubled_ns;
         uint64_t woke_ns, owed_epoch; /* its last start or pause ended then, in this epoch */
     } seen[MACHINES_MAX];

@@ -70,10 +70,10 @@ void masters_turn(struct machine *machine)
     struct sim_cluster *cluster = machine->cluster;
     struct masters *masters = &cluster->masters;
     struct master_seen *seen = &masters->seen[machine->index];
-    bool is_new = seen->starts != node_starts(machine->node) || seen->number != machine->number;
+    bool is_new = seen->boot != machine->starts.boots[0] || seen->number != machine->number;
     if (is_new) {
         *seen = (struct master_seen){.number = machine->number,
-            .starts = node_starts(machine->node),
+            .boot = machine->starts.boots[0],
             .troubled_ns = cluster->now_ns};
     }
     /* keepalives cover a long command, and the node's clock stands still in a frozen turn */
