@@ -55,8 +55,9 @@ void table_copy_want(struct node *node);
 /* Like table_copy_want(), but asks this member; 0: none. */
 void table_copy_want_from(struct node *node, uint16_t number);
 void table_copy_tick(struct node *node);
-void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body);
-bool table_copy_on_table(struct node *node, struct bytes body);
+/* `is_unconfirmed`: table_copy_is_unconfirmed() of the sender, which the message has in place of a range. */
+void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body, bool is_unconfirmed);
+bool table_copy_on_table(struct node *node, struct bytes body, bool is_unconfirmed);
 
 /* digest.c: how all ranges and members are doing, for members that their leaders do not tell */
 void digest_tick(struct node *node);

@@ -340,7 +340,7 @@ struct node_membership {
     uint32_t informed_count; /* 0: not known yet */
     uint64_t copied; /* the table is a copy as of this entry, or newer; 0: it never was one */
     struct buffer copy; /* that, for others */
-    uint64_t saved; /* the entry of the copy that this start has found on disk; 0: none */
+    bool is_from_disk; /* the copy is a saved one, and no member has sent a confirmed one */
     uint64_t asked_ns; /* when one was last asked for */
     uint32_t ask_at;
     /* digest.c */
@@ -613,6 +613,8 @@ void membership_open(struct node *node);
 void membership_first_peers(struct node *node);
 /* table_copy.c: takes config.table_copy, as if a member had sent it. */
 void table_copy_open(struct node *node);
+/* Returns whether the node's copy of range 0 comes from a disk, and no running node has confirmed it. */
+bool table_copy_is_unconfirmed(const struct node *node);
 /* An entry of range 0 was applied. */
 void membership_applied(struct replica_host *host, struct bytes effects);
 /* All data of range 0 is new. */

@@ -145,10 +145,10 @@ static bool handle(
     case WIRE_LOAD:
         return loads_take(node, from, message->body);
     case WIRE_TABLE_WANTED:
-        table_copy_on_wanted(node, from, message->body);
+        table_copy_on_wanted(node, from, message->body, message->group != 0);
         return true;
     case WIRE_TABLE:
-        return table_copy_on_table(node, message->body);
+        return table_copy_on_table(node, message->body, message->group != 0);
     case WIRE_DIGEST_WANTED:
         digest_on_wanted(node, from);
         return true;

@@ -8,6 +8,7 @@
  * with the logarithm of their number, and nobody has to tell a thousand.
  *
  * The server saves a copy in the background, so after a start the member may have an older one or none, and asks.
+ * A saved copy is unconfirmed until the leader of range 0 is heard, or a member sends a copy that is not.
  * What it has confirmed of other members' starts it keeps in its log by itself (starts_keep_all()). */
 
 enum {
@@ -55,6 +56,11 @@ uint64_t node_table_version(const struct node *node)
     return node->membership.version;
 }
 
+bool table_copy_is_unconfirmed(const struct node *node)
+{
+    return node->membership.is_from_disk && node->host.reports[META_RANGE].heard_ns == 0;
+}
+
 static bool may_ask(const struct node *node, uint64_t pause_ms)
 {
     return node->host.now_ns - node->membership.asked_ns >= pause_ms * 1000000;
@@ -64,8 +70,8 @@ static void ask(struct node *node, uint16_t number)
 {
     if (number == 0 || number == node->config.number || !may_ask(node, ASK_MS)) return;
     node->membership.asked_ns = node->host.now_ns;
-    wire_send_words(
-        &node->host, number, NET_CONTROL, WIRE_TABLE_WANTED, 0, &node->membership.version, 1);
+    wire_send_words(&node->host, number, NET_CONTROL, WIRE_TABLE_WANTED,
+        table_copy_is_unconfirmed(node), &node->membership.version, 1);
 }
 
 void table_copy_on_hint(struct node *node, uint16_t from, uint32_t version)
@@ -101,9 +107,9 @@ void node_users_want(struct node *node, uint16_t from, uint64_t version)
 void table_copy_tick(struct node *node)
 {
     bool founding = node->config.number == 1 && !node->config.joined;
-    if (node->membership.table.count > 0 || founding || is_replicating(node)) return;
-    /* Nothing is known yet, not even to the failure detector: whoever has an address is asked, in turn. But whoever has
-     * said that it knows something comes first. */
+    bool knows = node->membership.table.count > 0 && !table_copy_is_unconfirmed(node);
+    if (knows || founding || is_replicating(node)) return;
+    /* Whoever has an address is asked, in turn. But whoever has said that it knows something newer comes first. */
     if (!may_ask(node, 2 * ASK_MS)) return;
     uint32_t end = (uint32_t)node->peers.count;
     for (uint32_t i = 0; i < end; i++) {
@@ -145,16 +151,18 @@ static bool copy_replica(struct node *node, struct buffer *out)
     return err == OK && !out->failed;
 }
 
-void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body)
+void table_copy_on_wanted(struct node *node, uint16_t from, struct bytes body, bool is_unconfirmed)
 {
     uint64_t has = body.size >= 8 ? load_u64(body.at) : UINT64_MAX;
+    bool doubts = table_copy_is_unconfirmed(node) && !is_replicating(node);
+    if (is_unconfirmed && !doubts) has = 0;
     if (node->membership.version <= has) return;
     struct buffer made = {0};
     struct bytes copy = buffer_view(&node->membership.copy);
     bool own = is_replicating(node) && group_readable(node->host.groups[META_RANGE]);
     if (own && copy_replica(node, &made)) copy = buffer_view(&made);
     if (copy.size > 0 && load_u64(copy.at) > has)
-        wire_send(&node->host, from, NET_DATA, WIRE_TABLE, 0, copy);
+        wire_send(&node->host, from, NET_DATA, WIRE_TABLE, doubts, copy);
     buffer_deinit(&made);
 }
 
@@ -170,12 +178,13 @@ static bool is_sound(struct bytes effects)
     return err == ERR_NOT_FOUND;
 }
 
-bool table_copy_on_table(struct node *node, struct bytes body)
+bool table_copy_on_table(struct node *node, struct bytes body, bool is_unconfirmed)
 {
     struct codec_reader in = {.rest = body};
     uint64_t index = codec_get_u64(&in);
     struct bytes effects = in.rest; /* the message is padded to 8, as effects are */
     if (index == 0 || !is_sound(effects)) return false;
+    if (!is_unconfirmed) node->membership.is_from_disk = false;
     if (index <= node->membership.version || is_replicating(node)) return true;
     if (index < node->membership.newest) return true; /* the members would go back */
     buffer_reset(&node->membership.copy, SIZE_MAX);
@@ -184,6 +193,7 @@ bool table_copy_on_table(struct node *node, struct bytes body)
         wire_dropped(&node->host, NODE_DROP_NO_MEMORY);
         return true;
     }
+    if (node->membership.table.count == 0) node->membership.is_from_disk = is_unconfirmed;
     members_init(&node->membership.table);
     starts_logged(&node->host, body);
     membership_take(node, index, effects, true);
@@ -201,7 +211,11 @@ struct bytes node_table_copy(const struct node *node)
 
 void table_copy_open(struct node *node)
 {
-    (void)table_copy_on_table(node, node->config.table_copy); /* else it asks for one */
+    const struct group *meta = node->host.groups[META_RANGE];
+    struct bytes copy = node->config.table_copy;
     node->config.table_copy = (struct bytes){0};
-    node->membership.saved = node->membership.copied;
+    /* the node may have got a replica since it saved the copy */
+    if (copy.size == 0 || (meta != NULL && meta->raft.last >= load_u64(copy.at))) return;
+    (void)table_copy_on_table(node, copy, true); /* else it asks for one */
+    node->membership.is_from_disk = node->membership.copied != 0;
 }

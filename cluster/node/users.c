@@ -199,9 +199,7 @@ enum node_users_trust node_users_trust(const struct node *node)
     if (members_by_number(&node->membership.table, node->config.number) == NULL)
         return NODE_USERS_UNKNOWN;
     /* a saved copy may lack a change that this node has confirmed to others */
-    if (node->users.in_copy && node->membership.copied == node->membership.saved &&
-        node->host.reports[META_RANGE].heard_ns == 0)
-        return NODE_USERS_UNKNOWN;
+    if (node->users.in_copy && table_copy_is_unconfirmed(node)) return NODE_USERS_UNKNOWN;
     return node_next_in_reach(node, 0, &heard_ns) != 0 ? NODE_USERS_ASKABLE : NODE_USERS_LAST_KNOWN;
 }
 

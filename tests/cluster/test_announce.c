@@ -227,7 +227,7 @@ Test(announce, buckets_are_not_loaded_until_the_log_has_reached_the_newest_recor
     uint8_t older_copy[sizeof(uint64_t)];
     store_u64(older_copy, newest - 1);
     meta->raft.config.voter_count = 0; /* copies are only taken while the replica gets nothing */
-    cr_assert(table_copy_on_table(world.node, bytes_of(older_copy, sizeof older_copy)));
+    cr_assert(table_copy_on_table(world.node, bytes_of(older_copy, sizeof older_copy), false));
     meta->raft.config.voter_count = 1;
     cr_assert_eq(world.node->membership.copied, 0);
     meta->applied = applied;

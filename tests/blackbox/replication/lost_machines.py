@@ -263,6 +263,22 @@ def test_restarted_members_without_a_replica_of_range_0_have_the_users_and_bucke
 
 
 @labels("long")
+def test_a_restarted_member_serves_while_range_0_has_no_majority() -> None:
+    """Another member's copy in memory confirms the saved one."""
+    with Cluster(7, ranges=RANGES) as cluster:
+        cluster.client().must("BUCKET", "CREATE", "rumours", "MODE", "gossip")
+        informed = {replica["name"] for replica in cluster.status()["meta"]["replicas"]}
+        node, other = [node for node in cluster if node.name not in informed]
+        for each in (node, other):
+            each.enter("rumours")
+        for name in sorted(voters(node)[0])[:2]:
+            cluster.node(name).kill9()
+        time.sleep(8)  # until nobody passes on the last leader's report
+        check(node.term() == 0 and os.path.exists(node.data + "/range-0"))
+        node.start().enter("rumours").must("SET", "key", "value")
+
+
+@labels("long")
 def test_salvage_without_any_copy_of_range_0_says_that_the_users_are_lost() -> None:
     """The data directories of 0.9.0 have no such copy."""
     with Cluster(7, ranges=RANGES) as cluster:
