@@ -441,7 +441,9 @@ bool announce_on_join(struct node *node, const struct message *message)
     const struct members_identity *identity = &question.identity;
     if (join_question_decode(message->body, &question) != OK) return false;
     uint16_t leader = membership_leader(node);
-    if (leader != 0 && leader != node->config.number) {
+    /* an older leader would admit the node without an echo */
+    bool may_forward = question.unanswered == 0 || node_level(node) >= LEVEL_DROP_JOINS;
+    if (may_forward && leader != 0 && leader != node->config.number) {
         wire_send(&node->host, leader, NET_CONTROL, WIRE_JOIN, 0, message->body);
         if (node_reaches(node, leader)) return true;
     }

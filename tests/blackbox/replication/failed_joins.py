@@ -13,6 +13,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, ClusterNode, answered, key_of_range  # noqa: E402
 from lib import NodeExited, RespError, check, eventually, labels, main  # noqa: E402
 from redis_peers import free_port  # noqa: E402
+from released import V0_9, released  # noqa: E402
 
 TEST_LABELS = ["cluster"]
 
@@ -68,6 +69,22 @@ def test_a_node_that_cannot_be_reached_back_is_not_admitted() -> None:
         node.wipe()
         node.start()
         cluster.settle()
+
+
+@labels("long")
+def test_an_upgraded_seed_keeps_an_unreachable_node_from_an_older_leader() -> None:
+    with Cluster(0, ranges=4, settle=False) as cluster:
+        leader = cluster.add(start=False)
+        leader.program = released(V0_9)
+        leader.start()
+        seed = cluster.add()
+        cluster.settle()
+        check(seed.status()["meta"]["leader"] == "n1")
+        node = cluster.add(start=False, via=seed)
+        join_with_wrong_address(node)
+        check(names(leader) == ["n1", "n2"], names(leader))
+        node.wipe()
+        node.start()
 
 
 @labels("long")
