@@ -60,10 +60,12 @@ struct shipper {
 };
 
 static volatile sig_atomic_t is_stopping;
+static volatile sig_atomic_t is_complete; /* the stop has stored and sent all writes */
 #define UNFINISHED "stopped; the newest writes may not be in the backup"
 
 static void on_signal(int number)
 {
+    if (is_complete) _exit(CLI_DONE);
     if (is_stopping) {
         (void)!write(STDERR_FILENO, UNFINISHED "\n", strlen(UNFINISHED "\n"));
         _exit(CLI_FAILED);
@@ -554,17 +556,24 @@ static int stop_shipping(struct shipper *self)
     struct backup_name idle = backup_marker(self->last, MARKER_IDLE, self->last.to);
     if (!self->is_stalled && self->last.text[0] != '\0' && self->idle.text[0] == '\0')
         (void)!place_mark(self->place, idle, &self->idle);
-    end_idle_time(self);
     if (self->child > 0 && kill(self->child, SIGTERM) == 0) waitpid(self->child, NULL, 0);
     while (offsite_poll(&self->offsite)) /* until the alarm */
         usleep(SHELL_POLL_US);
     if (self->child == 0 && !self->is_stalled) offsite_save(&self->offsite, 0);
     bool has_new_base = self->child_counts && self->result->is_made &&
         (self->series->input->after == NULL || self->result->is_finished);
-    if (!self->is_stalled && (self->has_base || has_new_base)) return CLI_DONE;
-    return cli_error(CLI_FAILED, UNFINISHED ", because %s",
-        self->is_stalled ? "the last log segment was not stored"
-                         : "the full backup was not finished");
+    if (self->is_stalled || !(self->has_base || has_new_base)) {
+        return cli_error(CLI_FAILED, UNFINISHED ", because %s",
+            self->is_stalled ? "the last log segment was not stored"
+                             : "the full backup was not finished");
+    }
+    /* the marker has no writes, so --after gets only the time that is left for it */
+    (void)fflush(stdout);
+    is_complete = true;
+    end_idle_time(self);
+    while (offsite_poll(&self->offsite))
+        usleep(SHELL_POLL_US);
+    return CLI_DONE;
 }
 
 int backup_continuous(struct series *series, const char *place)

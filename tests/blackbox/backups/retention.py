@@ -171,6 +171,19 @@ def test_after_gets_the_log_despite_failures_and_a_kill() -> None:
 
 
 @labels("long")
+def test_a_stop_succeeds_if_after_has_time_for_the_last_segment_only() -> None:
+    place, vault = temp_folder(), temp_folder()
+    after = f'case $1 in *.idle) sleep 5;; esac; cp "$1" {vault}/'
+    with Node(args=TINY) as node, Background(node, "backup", "--continuous", "--dir", place, "--after", after) as backup:
+        backup.until(lambda: node.client().must("INCR", "n") and b"restorable" in node.http("GET", "/status")[2], "the copy")
+        count = node.client().must("INCR", "n")
+        backup.process.terminate()
+        backup.ends(0, "")
+    with restored(vault) as copy:
+        check(int(copy.must("GET", "n")) == count)
+
+
+@labels("long")
 def test_a_stop_that_leaves_writes_out_is_a_failure() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         s3.fault = lambda method, target: s3_servers.error(403, "AccessDenied") if ".backup" in target else None
