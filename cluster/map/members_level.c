@@ -24,11 +24,13 @@ static struct common common_of(const struct members *members, struct members_ali
     for (uint32_t i = 0; i < members->count; i++) {
         const struct member *member = &members->at[i];
         uint16_t highest = at_least_first(member->program.highest);
-        if (member->state == MEMBER_REMOVED) continue;
+        bool is_alive = array_has_u16(alive.numbers, alive.count, member->number);
+        /* the program of a failed join would keep the level below the one that drops it */
+        if (member->state == MEMBER_REMOVED || (!member->joined && !is_alive)) continue;
         if (highest < common.highest) common.highest = highest;
         if (!member->joined) continue;
         if (member->prepared < common.prepared) common.prepared = member->prepared;
-        common.there = common.there && array_has_u16(alive.numbers, alive.count, member->number);
+        common.there = common.there && is_alive;
     }
     return common;
 }

@@ -88,6 +88,21 @@ def test_an_upgraded_seed_keeps_an_unreachable_node_from_an_older_leader() -> No
 
 
 @labels("long")
+def test_an_upgrade_drops_the_member_that_a_failed_join_has_left_in_the_previous_release() -> None:
+    with Cluster(0, ranges=4, settle=False) as cluster:
+        founder = cluster.add(start=False)
+        today, founder.program = founder.program, released(V0_9)
+        founder.start()
+        node = cluster.add(start=False)
+        node.program = founder.program
+        fail_to_join(node, "--advertise-peer", f"127.0.0.1:{free_port()}")
+        check(names(founder) == ["n1", "n2"] and founder.term() == 0)
+        founder.program = today
+        founder.start()
+        eventually(lambda: names(founder) == ["n1"], 40, "the join is undone")
+
+
+@labels("long")
 def test_a_cluster_without_a_majority_is_not_taken_for_a_wrong_address() -> None:
     with Cluster(2, ranges=4) as cluster:
         cluster[0].kill9()
