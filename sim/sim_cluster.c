@@ -196,12 +196,17 @@ static const char *find_leftover(struct sim_cluster *cluster)
     struct node_range meta;
     const struct machine *leader = cluster_leader(cluster, 0, &meta);
     if (leader == NULL) return "range 0 has no leader";
+    bool is_upgraded = true; /* else the cluster's protocol drops nobody */
+    for (unsigned i = 0; i < cluster->machine_count; i++) {
+        const struct machine *machine = &cluster->machines[i];
+        if (machine->node != NULL && machine->release != &release_own) is_upgraded = false;
+    }
     uint32_t count = node_members(leader->node, members, NODE_MEMBERS_MAX);
     for (uint32_t i = 0; i < count; i++) {
         if (strcmp(members[i].peer, SIM_WRONG_ADDRESS) == 0)
             sim_cluster_violation(
                 cluster, "%s is admitted, but cannot be reached", members[i].name);
-        if (members[i].starts == 0) return members[i].name;
+        if (members[i].starts == 0 && is_upgraded) return members[i].name;
     }
     for (unsigned i = 0; i < cluster->machine_count; i++) {
         const struct machine *machine = &cluster->machines[i];
