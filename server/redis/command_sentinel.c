@@ -273,6 +273,7 @@ static void run_sentinel(struct call *call)
         return;
     }
     if (subcommand <= FAILOVER) sentinel_note_name(call_server(call), call->argv[2]);
+    if (!master.is_pending) sentinel_note_master(call_server(call), master.number);
     struct sentinel_view *view = begin_request(master, &request);
     if (view == NULL) {
         reply_no_memory(call);

@@ -40,6 +40,8 @@ bool sentinel_next_name(const char **list, struct bytes *name_out);
 extern struct module sentinel_module;
 /* A client has asked for this service, so all nodes publish their events under that name too. */
 void sentinel_note_name(struct server *server, struct bytes name);
+/* A client has been told this master. It must hear of the next change, even of one before the node's first tick. */
+void sentinel_note_master(struct server *server, uint16_t number);
 /* Publishes what has changed since the last call. */
 void sentinel_tick(struct server *server);
 void sentinel_close(struct server *server);

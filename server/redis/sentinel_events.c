@@ -249,6 +249,12 @@ static void compare_member(
     *known = now;
 }
 
+void sentinel_note_master(struct server *server, uint16_t number)
+{
+    struct sentinel_events *events = events_of(server);
+    if (events != NULL && events->master == 0) events->master = number;
+}
+
 void sentinel_tick(struct server *server)
 {
     struct sentinel_events *events = events_of(server);

@@ -97,13 +97,19 @@ def test_a_dead_master_is_replaced_once_and_for_good() -> None:
         check({each.next_switch() for each in listeners} == {(ports[0], ports[1])})
         in_time(time.monotonic() - began < 1, "the change is published within a second")
         check(named(cluster.nodes[1:]) == {ports[1]})
+        heard: list[tuple[str, str]] = []
+
+        def hears(event: tuple[str, str]) -> bool:
+            heard.extend((channel, words[0]) for channel, words in everything.events())
+            return event in heard
+
+        eventually(lambda: hears(("+sdown", "sentinel")))  # a Sentinel does not report a restart of a few milliseconds
         cluster[0].start()
         check(named(cluster.nodes[:1]) == {ports[1]}, "the first reply after a restart is current")
         cluster.settle()
         check(named(cluster.nodes) == {ports[1]} and not any(each.switches() for each in listeners))
 
-        heard: list[tuple[str, str]] = []
-        eventually(lambda: heard.extend((channel, words[0]) for channel, words in everything.events()) or ("-sdown", "slave") in heard)
+        eventually(lambda: hears(("-sdown", "slave")))
         check({("+sdown", "master"), ("+sdown", "sentinel"), ("+switch-master", SERVICE), ("-sdown", "sentinel")} <= set(heard), heard)
         check([int(words[3]) for _, words in node_redis.events()] == [ports[0], ports[2]], "the replicas follow the switch")
         check(dotnet.client.read()[2] == b"*")
@@ -122,6 +128,8 @@ def test_a_stopping_master_announces_its_successor_first() -> None:
             check({each.next_switch() for each in listeners} == {(ports[old], ports[new])}, "its own subscribers hear it too")
             cluster[old].start()
             cluster.settle()
+            # A node publishes a change only after it has learnt the master. It must get SERVICE from the other nodes.
+            check(int(sentinel(cluster[old]).must("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1]) == ports[new])
         listeners = subscribers(cluster.nodes)
         check(sentinel(cluster[2]).must("SENTINEL", "FAILOVER", SERVICE) == "OK")
         check({each.next_switch() for each in listeners} == {(ports[0], ports[1])})
