@@ -893,6 +893,12 @@ enum node_state node_member_state(
     return node_reaches(node, number) ? NODE_STATE_ALIVE : NODE_STATE_DEAD;
 }
 
+bool node_member_stays(const struct node *node, uint16_t number)
+{
+    (void)node;
+    return number == 1;
+}
+
 uint16_t node_joined(const struct node *node)
 {
     (void)node;

@@ -173,6 +173,7 @@ class Kubelet(Kubernetes):
 
     def evict(self, name: str) -> bool:
         """Asks as `kubectl drain` does. Returns whether the PodDisruptionBudget has allowed it."""
-        code, answer = self.api.ask("POST", f"pods/{name}/eviction", {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        code, answer = self.api.ask("POST", f"pods/{name}/eviction", eviction)
         check(code in (201, 429), answer)
         return code == 201
