@@ -20,7 +20,7 @@
  *
  *     acked <= sent <= acked + bytes in `out`,  taken <= received */
 
-enum { HEAD = 42, PACKET_ASKS = 1, PACKET_GAP = 2 };
+enum { HEAD = 42, PACKET_ASKS = 1, PACKET_GAP = 2, PACKET_STALLED = 4 };
 enum {
     PIECE_MAX = 128 << 10,
     WINDOW = 1 << 20, /* sent and not yet taken */
@@ -274,6 +274,8 @@ void pubsub_told(struct pubsub *pubsub, uint16_t from, struct bytes packet)
     if (!link->open) open_streams(pubsub, link);
     if ((flags & PACKET_ASKS) != 0) link->owes = true;
     if (mark > link->confirmed && mark <= link->marked) link->confirmed = mark;
+    /* the peer does not hang, and gives its wait up in time: a SUBSCRIBE must not be answered before it knows */
+    if ((flags & PACKET_STALLED) != 0 && link->waiting_ns != 0) link->waiting_ns = now_ns(pubsub);
     take_ack(pubsub, link, acked, (flags & PACKET_GAP) != 0);
     take_bytes(pubsub, link, offset, in.rest);
 }
@@ -302,7 +304,9 @@ static void send_packet(struct pubsub *pubsub, struct link *link, struct bytes b
 {
     struct buffer head = BUFFER_ON_STACK(HEAD);
     codec_put_u8(&head, PUBSUB_WORD);
-    codec_put_u8(&head, (link->asks ? PACKET_ASKS : 0) | (link->has_gap ? PACKET_GAP : 0));
+    codec_put_u8(&head,
+        (link->asks ? PACKET_ASKS : 0) | (link->has_gap ? PACKET_GAP : 0) |
+            (link->stalled_ns != 0 ? PACKET_STALLED : 0));
     codec_put_u64(&head, link->own_id);
     codec_put_u64(&head, link->peer_id);
     codec_put_u64(&head, link->sent);
