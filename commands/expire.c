@@ -2,7 +2,7 @@
 #include "commands/families.h"
 
 /* Expiry. A key's expiry is an absolute time of the node that leads its range, fixed when the command
- * is evaluated; setting it stores the value again, since what the log holds are whole values. */
+ * is evaluated. Setting it stores the value again, but the WAL gets only a patch. */
 
 static void run_expire(struct call *call)
 {
@@ -31,8 +31,7 @@ static void run_expire(struct call *call)
     if (when <= call_expiry_ms(call)) {
         if (!expire_now(call)) return;
     } else {
-        value.expires_ms = when;
-        if (!call_put_value(call, call->argv[1], &value)) return;
+        if (!call_set_expiry(call, call->argv[1], &value, when)) return;
         call_notify(call, NOTIFY_GENERIC, "expire", call->argv[1]);
     }
     answer_integer(&call->answer, 1);
@@ -63,8 +62,7 @@ static void run_persist(struct call *call)
     enum err found = call_get_any(call, call->argv[1], &value);
     if (found == ERR_REPLIED) return;
     bool persists = found == OK && value.expires_ms != 0;
-    value.expires_ms = 0;
-    if (persists && !call_put_value(call, call->argv[1], &value)) return;
+    if (persists && !call_set_expiry(call, call->argv[1], &value, 0)) return;
     if (persists) call_notify(call, NOTIFY_GENERIC, "persist", call->argv[1]);
     answer_integer(&call->answer, persists);
 }

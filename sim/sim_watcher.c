@@ -131,6 +131,9 @@ static bool note_entry(void *ctx, const struct past_entry *entry)
             effect.value = previous.value;
         }
         previous = effect;
+        bool is_patch = effect.kind == EFFECT_PATCH_KEY;
+        if (is_patch) effect.kind = EFFECT_PUT;
+        if (is_patch && effect.flags == TYPE_STRING) effect.flags = PAGED_STRING;
         if (effect.bucket == NUMBERS_BUCKET &&
             bytes_have_prefix(effect.key, bytes_of_text(NUMBERS_WHOLE_PREFIX)))
             truth->marked_from = effect.kind == EFFECT_PUT ? entry->index : 0;
@@ -206,8 +209,10 @@ static void draw_command(struct watchers *all, struct buffer *out)
         put_command(out, 4,
             (struct bytes[]){
                 bytes_of_text("COPY"), bytes_skip(key, 1), key, bytes_of_text("REPLACE")});
-    } else if (what < 170) {
-        put_command(out, 3, (struct bytes[]){bytes_of_text("EXPIRE"), key, bytes_of_text("900")});
+    } else if (what < 215) {
+        struct bytes renewed = what < 185 ? key : bytes_skip(key, 1);
+        put_command(
+            out, 3, (struct bytes[]){bytes_of_text("EXPIRE"), renewed, bytes_of_text("900")});
     } else {
         put_command(out, 3, (struct bytes[]){bytes_of_text("SET"), key, value});
     }

@@ -25,7 +25,7 @@ uint8_t *effect_encode(uint8_t *at, const struct effect *effect, size_t value_si
 {
     ASSERT(effect->key.size <= EFFECT_KEY_MAX);
     ASSERT(value_size <= VALUE_SIZE_MAX);
-    ASSERT(effect->kind >= EFFECT_PUT && effect->kind <= EFFECT_PATCH);
+    ASSERT(effect->kind >= EFFECT_PUT && effect->kind <= EFFECT_PATCH_KEY);
     at[0] = effect->kind;
     at[1] = effect->flags;
     store_u16(at + 2, effect->range);
@@ -48,7 +48,7 @@ enum err effect_next(struct bytes *rest, struct effect *effect_out)
     const uint8_t *at = rest->at;
     size_t key_size = load_u16(at + 6);
     size_t value_size = load_u32(at + 8);
-    if (at[0] < EFFECT_PUT || at[0] > EFFECT_PATCH) return ERR_CORRUPT;
+    if (at[0] < EFFECT_PUT || at[0] > EFFECT_PATCH_KEY) return ERR_CORRUPT;
     if (key_size > EFFECT_KEY_MAX || value_size > VALUE_SIZE_MAX) return ERR_CORRUPT;
     if (at[0] == EFFECT_PATCH && key_size + sizeof(uint64_t) > EFFECT_KEY_MAX) return ERR_CORRUPT;
     size_t size = effect_size(key_size, value_size);

@@ -19,7 +19,9 @@ enum effect_kind {
     EFFECT_PUT = 1,
     EFFECT_DELETE = 2,
     EFFECT_CLEAR_BUCKET = 3, /* removes every key of `bucket` in `range` */
-    EFFECT_PATCH = 4, /* stands for puts of pages, and only in log entries: storage/patch.h */
+    /* These stand for puts, and are only in log entries: storage/patch.h. */
+    EFFECT_PATCH = 4, /* of pages */
+    EFFECT_PATCH_KEY = 5, /* of a client's key */
 };
 
 /* A hint: many such keys come and go between two checkpoints, so it pays to find out that they need no tombstone. */
@@ -46,6 +48,11 @@ struct effect {
     struct bytes key; /* as the user gave it */
     struct bytes value;
 };
+
+static inline bool effect_is_patch(const struct effect *effect)
+{
+    return effect->kind == EFFECT_PATCH || effect->kind == EFFECT_PATCH_KEY;
+}
 
 /* The flags of a value. TYPE_RECORD: only in backups; a replica's record of a key without a leader.
  * VALUE_LARGE: it is a header, and further keys have the elements (types/collection). It and they begin with its id,

@@ -679,7 +679,9 @@ static enum err apply_effect(struct engine *engine, const struct effect *effect,
 
 static enum err apply_patches(struct engine *engine, const struct effect *effect, uint64_t index)
 {
-    uint8_t key[EFFECT_KEY_MAX], value[PATCH_VALUE_MAX];
+    enum { KEPT_BYTES = 256 << 10 };
+    uint8_t key[EFFECT_KEY_MAX];
+    if (effect->kind == EFFECT_PATCH_KEY) engine_note_key_patch(engine, effect->range, index);
     bool was_reading = engine->reading;
     size_t mark = engine_values(engine)->used;
     struct bytes rest = effect->value;
@@ -687,15 +689,13 @@ static enum err apply_patches(struct engine *engine, const struct effect *effect
     enum err err;
     for (size_t count = 0; (err = patch_next(&rest, &patch)) == OK; count++) {
         progress_count(count);
-        struct effect put = {.kind = EFFECT_PUT,
-            .range = effect->range,
-            .bucket = effect->bucket,
-            .key = patch_key(effect, &patch, key)};
-        err = engine_patched(engine, &patch, index, value, &put);
+        struct effect put = patch_put(effect, &patch, key);
+        err = engine_patched(engine, &patch, index, &put);
         value_arena_release(engine_values(engine), mark);
         if (err == OK) err = apply_effect(engine, &put, index);
         if (err != OK && err != ERR_NOT_FOUND) break;
     }
+    buffer_reset(&engine->patched, KEPT_BYTES);
     /* during recovery no turn ends the read transaction, and checkpoints need it ended */
     if (engine->reading && !was_reading) engine_read_done(engine);
     return err == ERR_NOT_FOUND ? OK : err;
@@ -738,7 +738,7 @@ enum err engine_apply_entry(
         }
         progress_count(count);
         if (effect.range != range) return engine->failed = ERR_CORRUPT;
-        err = (effect.kind == EFFECT_PATCH ? apply_patches : apply_effect)(engine, &effect, index);
+        err = (effect_is_patch(&effect) ? apply_patches : apply_effect)(engine, &effect, index);
         if (err != OK) break;
     }
     if (err == ERR_NOT_FOUND) return OK;

@@ -177,9 +177,11 @@ void engine_prefetch_add(
  * than ENGINE_READ_AHEAD bytes, since a few such entries push each other out of the CPU's caches. */
 enum { ENGINE_READ_AHEAD = 12 << 10 };
 void engine_prefetch_effects(struct engine *engine, struct bytes effects);
-/* Starts the disk reads for the pages that these effects will patch once they are committed. Returns 0, or the
+/* Starts the disk reads for the values that these effects will patch once they are committed. Returns 0, or the
  * highest number of these reads. */
 uint64_t engine_prefetch_patches(struct engine *engine, struct bytes effects);
+/* Call before applying puts that the log has as EFFECT_PATCH_KEY: snapshots must not leave their values out. */
+void engine_note_key_patch(struct engine *engine, uint16_t range, uint64_t index);
 /* Returns 0, or the highest number of the disk reads that the keys wait for. */
 uint64_t engine_prefetch(struct engine *engine);
 /* The same for about `count` stored keys from `from` on, which a cursor will read. `tree` as in kv_ops.probe(). */

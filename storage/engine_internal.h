@@ -106,6 +106,8 @@ struct engine {
     lsn_t applied; /* low water as of the last seal */
     lsn_t checkpointed;
     uint64_t *range_applied; /* by range id */
+    _Atomic uint64_t *key_patched; /* by range id: the index of the last entry with an EFFECT_PATCH_KEY */
+    struct buffer patched; /* the result of the patch that is being applied */
     lsn_t promised; /* what the store's meta says; a floor until the log is open */
     uint64_t segment;
     size_t seal_bytes;
@@ -187,10 +189,10 @@ bool engine_fits_large(struct engine *engine, size_t size);
 
 /* ---- engine_patch.c ---- */
 
-/* Completes `put`, which has the range, bucket and key of a patch of entry `index`, with the patched value in `at`, or
- * with VALUE_LOST. ERR_NOT_FOUND: the patch is to be skipped. Else why the store cannot be read. */
-enum err engine_patched(struct engine *engine, const struct patch *patch, uint64_t index,
-    uint8_t at[PATCH_VALUE_MAX], struct effect *put) MUST_CHECK;
+/* Completes `put`, which has the range, bucket and key of a patch of entry `index`, with the value in
+ * engine->patched, or with VALUE_LOST. ERR_NOT_FOUND: the patch is to be skipped. Else why the store cannot be read. */
+enum err engine_patched(
+    struct engine *engine, const struct patch *patch, uint64_t index, struct effect *put) MUST_CHECK;
 
 /* ---- engine_prefetch.c ---- */
 

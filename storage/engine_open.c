@@ -352,6 +352,8 @@ static void engine_free(struct engine *engine)
     range_table_free(engine->table);
     free(engine->installing);
     free(engine->range_applied);
+    free((void *)engine->key_patched);
+    buffer_deinit(&engine->patched);
     free(engine);
 }
 
@@ -362,6 +364,7 @@ static struct streams_config streams_config_of(struct engine *engine)
         .kv = engine->kv,
         .table = engine->table,
         .damage = engine->damage,
+        .key_patched = engine->key_patched,
         .promised = &engine->promised_room,
         .reserved = &engine->checkpoint.room_wanted,
         .is_short = &engine->checkpoint.room_short,
@@ -384,11 +387,12 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     const struct engine_config *config = &engine->config;
     const struct kv_ops *ops = config->kv;
     engine->range_applied = calloc(config->ranges + 1, sizeof *engine->range_applied);
+    engine->key_patched = calloc(config->ranges + 1, sizeof *engine->key_patched);
     engine->damage = damage_new();
     engine->table = range_table_new(config->ranges + 1);
     engine->installing = calloc(config->ranges + 1, sizeof *engine->installing);
     if (engine->range_applied == NULL || engine->damage == NULL || engine->table == NULL ||
-        engine->installing == NULL)
+        engine->installing == NULL || engine->key_patched == NULL)
         return ERR_NOMEM;
     TRY(layer_open(engine, &engine->active));
     tally_init(&engine->stored, config->ranges + 1);

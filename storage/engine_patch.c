@@ -1,3 +1,4 @@
+#include "base/check.h"
 #include "base/logger.h"
 #include "storage/engine_internal.h"
 
@@ -15,21 +16,30 @@ static bool may_be_ahead(struct engine *engine, uint16_t range, uint64_t index)
     return index <= range_table_wanted(engine->table, range).whole_from;
 }
 
-enum err engine_patched(struct engine *engine, const struct patch *patch, uint64_t index,
-    uint8_t at[PATCH_VALUE_MAX], struct effect *put)
+void engine_note_key_patch(struct engine *engine, uint16_t range, uint64_t index)
+{
+    ASSERT(range <= engine->config.ranges);
+    /* a checkpoint hands the value to the snapshots' thread under a lock */
+    atomic_store_explicit(&engine->key_patched[range], index, memory_order_relaxed);
+}
+
+enum err engine_patched(
+    struct engine *engine, const struct patch *patch, uint64_t index, struct effect *put)
 {
     uint8_t stored[KEY_SIZE_MAX_STORED];
     struct bytes key = effect_stored_key(stored, put->bucket, put->key);
     struct value base = {0};
     enum err err = engine_look_up(engine, put->range, key, false, &base);
     if (err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT) return err;
-    if (err == OK && base.version == index - patch->age &&
-        patch_apply(patch, base.bytes, at, &put->value))
-        return OK;
+    if (err == OK && base.version == index - patch->age) {
+        enum err applied = patch_apply(patch, base.bytes, &engine->patched);
+        if (applied == OK) put->value = buffer_view(&engine->patched);
+        if (applied != ERR_CORRUPT) return applied;
+    }
     bool is_ahead = err == ERR_NOT_FOUND || (err == OK && base.version >= index);
     if (is_ahead && may_be_ahead(engine, put->range, index)) return ERR_NOT_FOUND;
     if (err != ERR_CORRUPT) {
-        log_error("a page of a collection is not the one that the WAL changes, and counts as "
+        log_error("a value is not the one that the WAL changes, and counts as "
                   "damaged; check this node's disk and memory",
             "range=%u index=%llu", put->range, (unsigned long long)index);
     }

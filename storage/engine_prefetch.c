@@ -157,11 +157,11 @@ uint64_t engine_prefetch_patches(struct engine *engine, struct bytes effects)
     uint64_t highest = 0;
     while (engine_is_cold(engine) && effect_next(&effects, &effect) == OK) {
         struct patch patch;
-        if (effect.kind != EFFECT_PATCH || effect.range > engine->config.ranges) continue;
+        if (!effect_is_patch(&effect) || effect.range > engine->config.ranges) continue;
         for (struct bytes rest = effect.value; patch_next(&rest, &patch) == OK;) {
             uint8_t key[EFFECT_KEY_MAX];
             uint64_t read =
-                probe_key(engine, effect.range, effect.bucket, patch_key(&effect, &patch, key));
+                probe_key(engine, effect.range, effect.bucket, patch_put(&effect, &patch, key).key);
             if (read > highest) highest = read;
         }
     }

@@ -182,18 +182,23 @@ enum err image_cursor_next(
 static enum err add_patch(struct image *image, const struct effect *effect,
     const struct patch *patch, uint64_t index, bool may_be_ahead)
 {
-    uint8_t name[EFFECT_KEY_MAX], stored[KEY_SIZE_MAX_STORED], page[PATCH_VALUE_MAX];
-    struct bytes key = effect_stored_key(stored, effect->bucket, patch_key(effect, patch, name)),
-                 found;
-    struct value base, patched = {.version = index};
+    uint8_t name[EFFECT_KEY_MAX], stored[KEY_SIZE_MAX_STORED];
+    struct effect put = patch_put(effect, patch, name);
+    struct bytes key = effect_stored_key(stored, put.bucket, put.key), found;
+    struct buffer patched = {0};
+    struct value base;
     struct image_cursor cursor;
     TRY(image_cursor_open(image, effect->range, key, &cursor));
     enum err err = image_cursor_next(&cursor, &found, &base);
     if (err == OK && !bytes_equal(found, key)) err = ERR_NOT_FOUND;
-    bool fits = err == OK && base.version == index - patch->age &&
-        patch_apply(patch, base.bytes, page, &patched.bytes);
+    enum err applied = err == OK && base.version == index - patch->age
+        ? patch_apply(patch, base.bytes, &patched)
+        : ERR_CORRUPT;
     image_cursor_close(&cursor);
-    if (fits) return memtable_put(image->later, effect->range, key, &patched);
+    put.value = buffer_view(&patched);
+    if (applied == OK) applied = layer_apply(image->later, NULL, &put, index);
+    buffer_deinit(&patched);
+    if (applied != ERR_CORRUPT) return applied;
     bool is_ahead = err == ERR_NOT_FOUND || (err == OK && base.version >= index);
     return is_ahead && may_be_ahead ? OK : ERR_CORRUPT;
 }
@@ -206,8 +211,8 @@ enum err image_add_entry(
         struct effect effect;
         struct patch patch;
         TRY(effect_next(&effects, &effect));
-        if (effect.kind != EFFECT_PATCH) TRY(layer_apply(image->later, NULL, &effect, index));
-        for (struct bytes rest = effect.value; effect.kind == EFFECT_PATCH && rest.size > 0;) {
+        if (!effect_is_patch(&effect)) TRY(layer_apply(image->later, NULL, &effect, index));
+        for (struct bytes rest = effect.value; effect_is_patch(&effect) && rest.size > 0;) {
             TRY(patch_next(&rest, &patch));
             TRY(add_patch(image, &effect, &patch, index, may_be_ahead));
         }

@@ -9,10 +9,10 @@
  *
  * What is left of the base after the last edit is kept.
  *
- * The encoder looks for what a command does to a page: it overwrites a few bytes in some places, such as counts, and
+ * The encoder looks for what a command does to a value: it overwrites a few bytes in some places, such as counts, and
  * inserts or removes items in one place. Any other change gives a correct patch too, but a longer one. */
 
-enum { WORD = 8, BLOCK = 64, FIXED_SIZE = 6, EDIT_HEAD_MAX = 6 };
+enum { WORD = 8, BLOCK = 64, FIXED_SIZE = 6 };
 
 static uint32_t checksum_of(struct bytes value)
 {
@@ -74,7 +74,8 @@ static size_t next_same_word(const uint8_t *a, const uint8_t *b, size_t at, size
 size_t patch_encode(
     uint8_t *at, size_t room, uint64_t number, uint64_t age, struct bytes base, struct bytes value)
 {
-    ASSERT(age > 0 && base.size <= PATCH_VALUE_MAX && value.size <= PATCH_VALUE_MAX);
+    ASSERT(age > 0);
+    if (room > UINT16_MAX) room = UINT16_MAX;
     if (room < varint_size(number) + varint_size(age) + FIXED_SIZE) return 0;
     size_t fixed = varint_put(at, number);
     fixed += varint_put(at + fixed, age);
@@ -87,7 +88,8 @@ size_t patch_encode(
         bool is_last = end == shared;
         size_t dropped = (is_last ? base.size - tail : end) - first;
         size_t added = (is_last ? value.size - tail : end) - first;
-        if (size + EDIT_HEAD_MAX + added > room) return 0;
+        size_t head = varint_size(first - done) + varint_size(dropped) + varint_size(added);
+        if (size + head + added > room) return 0;
         size += varint_put(at + size, first - done);
         size += varint_put(at + size, dropped);
         size += varint_put(at + size, added);
@@ -119,38 +121,57 @@ enum err patch_next(struct bytes *rest, struct patch *patch_out)
     return OK;
 }
 
-struct bytes patch_key(
+struct effect patch_put(
     const struct effect *effect, const struct patch *patch, uint8_t at[EFFECT_KEY_MAX])
 {
+    ASSERT(effect_is_patch(effect));
+    struct effect put = *effect;
+    put.kind = EFFECT_PUT;
+    put.value = bytes_of("", 0);
+    if (effect->kind == EFFECT_PATCH_KEY) return put;
     ASSERT(effect->key.size + PATCH_NUMBER_SIZE <= EFFECT_KEY_MAX);
     memcpy(at, effect->key.at, effect->key.size);
     store_u64_be(at + effect->key.size, patch->number);
-    return bytes_of(at, effect->key.size + PATCH_NUMBER_SIZE);
+    put.key = bytes_of(at, effect->key.size + PATCH_NUMBER_SIZE);
+    return put;
 }
 
-/* Moves bytes from the front of *from to the end of the result. False: they are not there, or do not fit. */
+/* Moves bytes from the front of *from to the end of the result. False: they are not there. */
 static bool take_into(uint8_t *at, size_t *size, struct bytes *from, uint64_t count)
 {
-    if (count > from->size || count > PATCH_VALUE_MAX - *size) return false;
+    if (count > from->size) return false;
     if (count > 0) memcpy(at + *size, bytes_take(from, count).at, count);
     *size += count;
     return true;
 }
 
-bool patch_apply(const struct patch *patch, struct bytes base, uint8_t at[PATCH_VALUE_MAX],
-    struct bytes *value_out)
+enum err patch_apply(const struct patch *patch, struct bytes base, struct buffer *out)
 {
-    size_t size = 0;
+    size_t size = out->size = 0;
+    uint8_t *at = buffer_reserve(out, base.size + patch->edits.size + 1);
+    if (at == NULL) return ERR_NOMEM;
     for (struct bytes edits = patch->edits; edits.size > 0;) {
         uint64_t kept, dropped, added;
         if (!varint_take(&edits, &kept) || !varint_take(&edits, &dropped) ||
             !varint_take(&edits, &added) || !take_into(at, &size, &base, kept) ||
             dropped > base.size || !take_into(at, &size, &edits, added))
-            return false;
+            return ERR_CORRUPT;
         base = bytes_skip(base, dropped);
     }
-    if (!take_into(at, &size, &base, base.size)) return false;
-    if (checksum_of(bytes_of(at, size)) != patch->checksum) return false;
-    *value_out = bytes_of(at, size);
-    return true;
+    (void)take_into(at, &size, &base, base.size);
+    if (size > VALUE_SIZE_MAX || checksum_of(bytes_of(at, size)) != patch->checksum)
+        return ERR_CORRUPT;
+    buffer_wrote(out, size);
+    return OK;
+}
+
+size_t patched_keys_size(struct bytes effects)
+{
+    size_t size = 0;
+    for (struct effect effect; effect_next(&effects, &effect) == OK;) {
+        uint64_t result;
+        if (effect.kind == EFFECT_PATCH_KEY && varint_take(&effect.value, &result))
+            size += result < VALUE_SIZE_MAX ? result : VALUE_SIZE_MAX;
+    }
+    return size;
 }

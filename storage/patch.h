@@ -1,16 +1,29 @@
 #ifndef STORAGE_PATCH_H
 #define STORAGE_PATCH_H
 
+#include "base/buffer.h"
+#include "base/stored.h"
 #include "storage/effect.h"
 
-/* Patches: a shorter encoding, in the WAL, for puts that change a few bytes of a page. A patch names the version of
+/* Patches: a shorter encoding, in the WAL, for puts that change a few bytes of a value. A patch names the version of
  * the value that it applies to, its *base*, and has a checksum of its result. Pure codec; the layout is in
  * docs/formats/collections.md, and the reasons are in docs/decisions/0080-the-log-has-patches-of-pages.md.
  *
  * The value of an EFFECT_PATCH is a run of patches. The key of each is the effect's key followed by the patch's number,
- * as u64 big-endian. A patched value has no flags and no expiry. */
+ * as u64 big-endian. A patched page has no flags and no expiry.
+ *
+ * The value of an EFFECT_PATCH_KEY is one patch, whose number is the size of its result. The effect has the key, and
+ * the result's flags and expiry. */
 
-enum { PATCH_VALUE_MAX = 4096, PATCH_NUMBER_SIZE = 8 };
+enum { PATCH_PAGE_MAX = 4096, PATCH_NUMBER_SIZE = 8 };
+
+/* Returns whether a value of this size in this bucket may be the result of a patch. Small keys never are. */
+static inline bool patch_may_give(uint16_t bucket, size_t size)
+{
+    enum { KEY_VALUE_MIN = 256 };
+    uint16_t kind = stored_decode(bucket).kind;
+    return kind == NODE_PART_BUCKETS || (kind == NODE_KEY_BUCKETS && size >= KEY_VALUE_MIN);
+}
 
 struct patch {
     uint64_t number;
@@ -19,17 +32,20 @@ struct patch {
     struct bytes edits;
 };
 
-/* Writes the patch that turns `base` into `value`, neither of more than PATCH_VALUE_MAX bytes. Returns its size; 0: it
- * does not fit into `room` bytes. */
+/* Writes the patch that turns `base` into `value`. Returns its size; 0: it does not fit into `room` bytes, or into
+ * 64 KiB. */
 size_t patch_encode(
     uint8_t *at, size_t room, uint64_t number, uint64_t age, struct bytes base, struct bytes value);
 /* Takes a patch off the front of an effect's value. ERR_NOT_FOUND at the end; ERR_CORRUPT. */
 enum err patch_next(struct bytes *rest, struct patch *patch_out) MUST_CHECK;
-/* Writes the key of the patched value to `at`. The effect is from effect_next(). */
-struct bytes patch_key(
+/* Returns the put that a patch of this effect stands for, without its value. Its key may be in `at`. The effect is from
+ * effect_next(). */
+struct effect patch_put(
     const struct effect *effect, const struct patch *patch, uint8_t at[EFFECT_KEY_MAX]);
-/* Writes the patched value to `at`. False: the patch does not fit this base, or the checksum differs. */
-bool patch_apply(const struct patch *patch, struct bytes base, uint8_t at[PATCH_VALUE_MAX],
-    struct bytes *value_out);
+/* Replaces the content of `out` with the patched value. ERR_CORRUPT: the patch does not fit this base, or the checksum
+ * differs. ERR_NOMEM. */
+enum err patch_apply(const struct patch *patch, struct bytes base, struct buffer *out) MUST_CHECK;
+/* Returns the bytes of all values that the EFFECT_PATCH_KEYs among these effects produce. */
+size_t patched_keys_size(struct bytes effects);
 
 #endif

@@ -8,15 +8,17 @@
 #include "base/stored.h"
 #include "storage/damage.h"
 #include "storage/engine_meta.h"
+#include "storage/patch.h"
 #include "storage/range_chunk.h"
 
 /* Sources of snapshots. Every chunk is read in a transaction of its own, because a long transaction keeps LMDB
  * from reusing pages. So the chunks of a snapshot may have different states of the data, later ones towards its
  * end; what was written meanwhile is in the log, and applying it over any of these states gives the same result.
  * For the same reason, values written after the snapshot's index are left out: the log brings them. So a snapshot is
- * never larger than its range was at the start, however fast the range grows. Pages of collections are the exception:
- * the log may bring only patches for them. They grow by no more than the log does. Nothing is left out of range 0: a
- * node loads members, buckets and users from it before the log has come, and would take a missing record for deleted.
+ * never larger than its range was at the start, however fast the range grows. The exceptions are pages of collections,
+ * and values that may have been patched: the log may bring only patches for them. They grow by no more than the log
+ * does. Nothing is left out of range 0: a node loads members, buckets and users from it before the log has come, and
+ * would take a missing record for deleted.
  *
  * One thread makes chunks ahead, a few for each snapshot, taking turns. Chunks are in a ring: `made` counts what
  * the worker finished, `taken` what the owner has asked for; the last one taken stays in place until the next
@@ -99,14 +101,19 @@ static enum err begin_big(
     return OK;
 }
 
-static bool may_be_patched(struct bytes key)
+static bool may_be_patched(
+    const struct snapshot *snapshot, struct bytes key, const struct value *value)
 {
-    return stored_decode_key(key).kind == NODE_PART_BUCKETS;
+    return stored_decode_key(key).kind == NODE_PART_BUCKETS ||
+        (patch_may_give(load_u16_be(key.at), value->bytes.size) &&
+            value->version <= snapshot->sources->config.key_patched[snapshot->range]);
 }
 
-static bool is_left_out(const struct snapshot *snapshot, struct bytes key, uint64_t version)
+static bool is_left_out(
+    const struct snapshot *snapshot, struct bytes key, const struct value *value)
 {
-    return snapshot->range != 0 && version > snapshot->index && !may_be_patched(key);
+    return snapshot->range != 0 && value->version > snapshot->index &&
+        !may_be_patched(snapshot, key, value);
 }
 
 /* ERR_NOT_FOUND: the range has no more. ERR_AGAIN: all values so far were left out.
@@ -124,7 +131,7 @@ static enum err fill_entries(
     if ((err == OK || err == ERR_CORRUPT) && from.size > 0 && bytes_equal(key, from))
         err = ops->cursor_next(cursor, &key, &value);
     for (size_t skipped = 0; err == OK && skipped < SKIP_BYTES_MAX;) {
-        if (is_left_out(snapshot, key, value.version)) {
+        if (is_left_out(snapshot, key, &value)) {
             skipped += key.size + value.bytes.size;
         } else if (!range_chunk_add(chunk, key, &value)) {
             if (chunk->entries > 0) break;

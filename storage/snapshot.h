@@ -15,6 +15,7 @@ struct streams_config {
     struct kv *kv;
     struct range_table *table;
     struct damage *damage;
+    const _Atomic uint64_t *key_patched; /* as in struct engine */
     const _Atomic uint64_t
         *promised; /* bytes by which the store may have to grow for accepted writes */
     const _Atomic uint64_t *reserved; /* what the checkpoint has last asked for */

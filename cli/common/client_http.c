@@ -289,8 +289,8 @@ static enum err ask(struct client_request *request, const char *host, bool *is_b
     snprintf(route, sizeof route, "::%s", request->node);
     struct curl_slist routes = {.data = route};
     if (sni != NULL) curl_easy_setopt(curl, CURLOPT_CONNECT_TO, &routes);
-    snprintf(
-        agent, sizeof agent, "duramen/%s backup-format/%d", release_own.version, BACKUP_FORMAT);
+    snprintf(agent, sizeof agent, "duramen/%s backup-format/%d " BACKUP_READS_KEY_PATCHES,
+        release_own.version, BACKUP_FORMAT);
     CURLcode code = curl_easy_setopt(curl, CURLOPT_URL, url);
     if (code == CURLE_OK && tls) code = set_tls(curl, request);
     set_login(curl, request->login);

@@ -55,7 +55,8 @@ struct source {
 
 struct node_backup {
     struct node *node;
-    bool local, is_cut, is_older_cut, is_salvage;
+    bool local, is_cut, is_salvage;
+    uint8_t older_scope; /* of a cut for an older command; else 0 */
     uint64_t id;
     enum phase phase;
     uint64_t opened_ns;
@@ -90,7 +91,7 @@ static void ask(struct node_backup *backup, struct source *source, enum backup_s
 {
     source->asked_ns = backup->node->host.now_ns;
     backup_tell(backup->node, source->node, backup->id, step, backup->attempt,
-        bytes_of("", backup->is_older_cut));
+        bytes_of(&backup->older_scope, backup->older_scope != 0));
 }
 
 static const char *name_of(const struct node_backup *backup, uint16_t number)
@@ -687,7 +688,8 @@ void backup_asked_postpone(struct node_backup *backup, uint16_t member, uint64_t
 enum err node_backup_open(
     struct node *node, enum backup_scope scope, struct node_backup **backup_out)
 {
-    bool is_cut = scope == BACKUP_CUT || scope == BACKUP_OLDER_CUT;
+    bool is_older = scope == BACKUP_OLDER_CUT || scope == BACKUP_UNPATCHED_CUT;
+    bool is_cut = scope == BACKUP_CUT || is_older;
     if (is_cut && node_level(node) < LEVEL_LOG_BACKUP) return ERR_UNSUPPORTED;
     if (node->backups.asked[is_cut] != NULL) return ERR_BUSY;
     struct node_backup *backup = calloc(1, sizeof *backup);
@@ -695,7 +697,7 @@ enum err node_backup_open(
     backup->node = node;
     backup->local = scope == BACKUP_LOCAL;
     backup->is_cut = is_cut;
-    backup->is_older_cut = scope == BACKUP_OLDER_CUT && node_level(node) >= LEVEL_FEED_VALUES;
+    if (is_older && node_level(node) >= LEVEL_FEED_VALUES) backup->older_scope = (uint8_t)scope;
     backup->is_salvage = scope == BACKUP_SALVAGE;
     backup->opened_ns = node->host.now_ns;
     backup->holders = calloc(node->host.group_slots, sizeof *backup->holders);

@@ -20,6 +20,7 @@ enum backup_scope {
     BACKUP_LOCAL,
     BACKUP_CUT, /* a file without entries: only the index of each range at one moment */
     BACKUP_OLDER_CUT, /* for the command of 0.8.0: the leaders log strings whole, so format 7 will do */
+    BACKUP_UNPATCHED_CUT, /* for the command of 0.9.0: the leaders log no patches of keys */
     BACKUP_SALVAGE, /* the newest replica of each range among the nodes that answer: salvage.h */
 };
 

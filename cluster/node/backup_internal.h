@@ -14,7 +14,7 @@
 
 enum backup_step {
     /* to a leader */
-    BACKUP_PREPARE = 1, /* keep an image ready; each step of a BACKUP_OLDER_CUT has one byte of content */
+    BACKUP_PREPARE = 1, /* keep an image ready; each step of a cut for an older command has its u8 backup_scope */
     BACKUP_HOLD, /* take no writes, and say when none is under way */
     BACKUP_LET_GO, /* take writes again */
     BACKUP_FIX, /* now is the moment */

@@ -521,8 +521,9 @@ void backup_share_on_message(struct node *node, uint16_t from, uint64_t id, enum
     uint32_t attempt, struct bytes content)
 {
     struct backup_share *share = node->backups.shares[backup_is_cut(id)];
-    bool is_older_cut = backup_is_cut(id) && content.size > 0;
-    if (is_older_cut && step == BACKUP_PREPARE) node_mark_all_keys(node);
+    bool has_scope = backup_is_cut(id) && content.size > 0;
+    bool is_older_cut = has_scope && content.at[0] == BACKUP_OLDER_CUT;
+    if (has_scope && step == BACKUP_PREPARE) node_mark_all_keys(node, !is_older_cut);
     bool mine = share != NULL && share->id == id && share->to == from;
     if (!mine || share->state == SHARE_CLOSING) {
         if (step == BACKUP_PREPARE)

@@ -51,6 +51,7 @@ enum {
     LEVEL_DRAIN = 8, /* members ask each other before a planned stop */
     LEVEL_MASTER = 8, /* all Sentinels name one master */
     LEVEL_MESSAGE_ORDER = 8, /* a gathered bucket's leader publishes its messages in commit order */
+    LEVEL_KEY_PATCHES = 8, /* log entries have patches of clients' keys */
     LEVEL_DROP_JOINS = 8, /* a node that is admitted and does not start is dropped */
 };
 

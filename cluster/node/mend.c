@@ -1,4 +1,5 @@
 #include "cluster/node/node_internal.h"
+#include "storage/patch.h"
 
 /* Damaged values when no replica has the whole range (decision 27). A replica tells the leader which of its values fail
  * their checksum, and the leader writes its own again, as a client would who reads a key and sets it to what it has. So
@@ -88,8 +89,8 @@ static void hand_over(struct group *group, uint16_t asks)
     }
 }
 
-/* What is written is the key's last state in this leader's log: nothing newer is proposed for it, all that is
- * committed is applied, and no other command runs between the look and the proposal. */
+/* What is written is the key's last state in this leader's log: it is from the pending view, and no other command runs
+ * between the look and the proposal. */
 static void write_again(struct group *group, uint16_t bucket, struct bytes key, struct value value)
 {
     struct node *node = node_of(group->host);
@@ -117,20 +118,16 @@ bool mend_on_message(struct group *group, uint16_t from, const struct message *m
         hand_over(group, from);
         return true;
     }
-    /* the later writes of a page may be patches, which mend nothing */
-    bool is_page = stored_decode(bucket).kind == NODE_PART_BUCKETS;
-    /* what is on its way mends it; a staged copy has to wait for its switch, or a changefeed would report it */
-    if (stored_decode(bucket).staged ||
-        (!is_page && read_is_changing(node, group->id, bucket, key)))
-        return true;
+    /* a staged copy has to wait for its switch, or a changefeed would report it */
+    if (stored_decode(bucket).staged) return true;
     struct value value;
-    enum node_view view = is_page ? NODE_PENDING : NODE_COMMITTED;
-    enum err err = node_get_in(node, view, group->id, bucket, key, &value);
+    enum err err = node_get_in(node, NODE_PENDING, group->id, bucket, key, &value);
     if (err == ERR_CORRUPT) hand_over(group, from);
-    /* A key that is gone goes there as well. One that was written since is on its way there. */
+    if (err != OK) return true; /* a key that is gone goes there as well */
+    /* One that was written since is on its way there, unless that was by a patch, which mends nothing. */
     const struct bucket_layout *layout = layout_of(node, group->id, bucket);
     uint64_t version = load_u64(body.at) + (layout != NULL ? layout->version_base : 0);
-    if (err != OK || (!is_page && value.version > version)) return true;
-    write_again(group, bucket, key, value);
+    if (value.version <= version || patch_may_give(bucket, value.bytes.size))
+        write_again(group, bucket, key, value);
     return true;
 }

@@ -430,6 +430,8 @@ struct node {
     struct node_moved moved;
     struct node_use use;
     struct range_marks *marks; /* whole_values.c; by range; NULL: none were loaded yet */
+    /* Readers of the WAL up to here may have left no mark, because the cluster ran an older release. 0: none can. */
+    lsn_t unmarked_lsn;
 };
 
 static inline struct node *node_of(const struct replica_host *host)
@@ -736,6 +738,8 @@ bool mend_on_message(struct group *group, uint16_t from, const struct message *m
 /* whole_values.c */
 /* Stores new marks and removes expired ones; some times a second. */
 void whole_values_tend(struct node *node);
+/* Call at the start and in each tick, before the cluster version may rise. */
+void whole_values_note_level(struct node *node);
 void whole_values_free(struct node *node);
 
 /* past.c: replica_hooks.awaited */

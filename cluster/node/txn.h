@@ -42,14 +42,17 @@ uint8_t *node_put(
 uint8_t *node_put_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, int64_t expires_ms);
 /* As node_put_in(), without expiry, for a page that changes little: the WAL may get a patch. `old` is the page as the
- * transaction has read it in the pending view. Only for buckets of pages, because readers of the WAL expect patches
- * nowhere else. */
+ * transaction has read it in the pending view. Only for buckets of pages. */
 uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     size_t value_size, const struct value *old);
 /* Like node_put_in(), with the size, expiry and flags of `value`. Its bytes are needed only if it is large. A large
  * value with the same id as the one that it replaces leaves no GC task. */
 uint8_t *node_put_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *value);
+/* Like node_put_as(), for a client's key that changes little: the WAL may get a patch. `old` is the key's value as the
+ * transaction has read it in the pending view, and its bytes must not have been released. */
+uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    const struct value *value, const struct value *old);
 /* Like node_put_as(), but also copies the value. */
 bool node_put_value(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *value);

@@ -83,7 +83,7 @@ static struct entry *gather(
         if (effect->range == group->id) size += effect->size;
     }
     size_t room = txn->shares ? shared_room(group, size) : size;
-    bool in_block = txn->has_bases || room > size;
+    bool in_block = (txn->has_bases && size / BLOCK_UNIT < BLOCK_SIZES) || room > size;
     bool in_place = txn->touched_count == 1 && txn->number == 0 && txn->only != NULL && first > 0 &&
         size <= txn->only->size && !in_block;
     struct entry *entry = in_place ? txn->only
@@ -96,8 +96,8 @@ static struct entry *gather(
     entry->shared = txn->shares;
     entry->size = (uint32_t)size;
     put_time(group, entry);
-    span.first += in_place;
-    uint8_t *end = copy_effects(span, group->id, entry->data + TIME_BYTES + (in_place ? first : 0));
+    struct txn_span rest = {span.first + in_place, span.end};
+    uint8_t *end = copy_effects(rest, group->id, entry->data + TIME_BYTES + (in_place ? first : 0));
     if (following > 0) {
         entry->kind = ENTRY_PARTIAL;
         store_u64(end, group->raft.last + 1 + following);

@@ -1,11 +1,12 @@
-#include "cluster/node/node_internal.h"
+#include "cluster/node/txn_internal.h"
+#include "cluster/node/whole_values.h"
 #include "storage/patch.h"
 
-/* A transaction puts whole pages, and the pending view and the leader's memtable get them so. Only the entry that is
+/* A transaction puts whole values, and the pending view and the leader's memtable get them so. Only the entry that is
  * logged and replicated has patches in their place (docs/decisions/0080-the-log-has-patches-of-pages.md).
  *
  * The base of a patch is always of an earlier entry. A replica that replays an entry over newer data can tell by a
- * page's version whether it has that entry, but not whether it has a part of it. */
+ * value's version whether it has that entry, but not whether it has a part of it. */
 
 /* The put that has its value at `value`. Records for quotas may follow it. */
 static struct txn_effect *put_with(struct node *node, const uint8_t *value)
@@ -16,22 +17,17 @@ static struct txn_effect *put_with(struct node *node, const uint8_t *value)
     return effect;
 }
 
-static bool is_patchable(const struct value *base, struct bytes key, size_t value_size)
+/* Whole values wait in memory until they are applied, and the WAL's backpressure counts only logged bytes. */
+static bool has_memory(const struct node *node)
 {
-    return base->flags == 0 && base->expires_ms == 0 && base->bytes.size <= PATCH_VALUE_MAX &&
-        value_size <= PATCH_VALUE_MAX && key.size >= PATCH_NUMBER_SIZE;
+    return node->host.cache.bytes <= 2 * node->host.cache.max;
 }
 
-uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
-    size_t value_size, const struct value *old)
+/* Gives a put the base `old`, or that of the put which it has superseded if this transaction has written `old`. */
+static void set_base(
+    struct node *node, struct txn_effect *put, uint16_t bucket, const struct value *old)
 {
-    uint64_t version = old->version - version_base(layout_of(node, range, bucket));
-    /* Whole pages wait in memory until they are applied, and the WAL's backpressure counts only logged bytes. */
-    bool patches = node_level(node) >= LEVEL_PATCHES &&
-        node->host.cache.bytes <= 2 * node->host.cache.max && is_patchable(old, key, value_size);
-    uint8_t *value = node_put_in(node, range, bucket, key, value_size, 0);
-    if (value == NULL || !patches) return value;
-    struct txn_effect *put = put_with(node, value);
+    uint64_t version = old->version - version_base(layout_of(node, put->range, bucket));
     if (version < put->entry->lsn - put->number) {
         put->base = old->bytes;
         put->base_age = put->entry->lsn - version;
@@ -42,7 +38,53 @@ uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, str
         put->base = before->base;
         put->base_age = before->base_age + put->number - before->number;
     }
+}
+
+static bool is_patchable(const struct value *base, struct bytes key, size_t value_size)
+{
+    return base->flags == 0 && base->expires_ms == 0 && base->bytes.size <= PATCH_PAGE_MAX &&
+        value_size <= PATCH_PAGE_MAX && key.size >= PATCH_NUMBER_SIZE;
+}
+
+uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    size_t value_size, const struct value *old)
+{
+    bool patches =
+        node_level(node) >= LEVEL_PATCHES && has_memory(node) && is_patchable(old, key, value_size);
+    uint8_t *value = node_put_in(node, range, bucket, key, value_size, 0);
+    if (value != NULL && patches) set_base(node, put_with(node, value), bucket, old);
     return value;
+}
+
+/* Returns whether a new put of the key can be the only effect on it that is logged, and `old` is its current value. */
+static bool follows(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *old)
+{
+    const struct group *group = group_of(&node->host, range);
+    const struct pending_entry *last;
+    enum pending_found found =
+        pending_find(&group->pending, range, node_stored_bucket(node, range, bucket), key, &last);
+    if (found != PENDING_VALUE) return found == PENDING_MISS;
+    if (last->effect.value.at != old->bytes.at) return false;
+    /* of the transaction's own writes, txn_supersede() finds only one that it has been called for */
+    return last->lsn <= group->raft.last ||
+        (last->txn_place < node->txn.effects.count &&
+            node->txn.effects.at[last->txn_place].at + EFFECT_HEADER == last->effect.key.at);
+}
+
+uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    const struct value *value, const struct value *old)
+{
+    ASSERT(bucket < NODE_BUCKETS_MAX && range != META_RANGE && range <= node->config.ranges);
+    bool patches = patch_may_give(bucket, value->bytes.size) && has_memory(node) &&
+        node_may_patch_key(node, range, bucket, key, value->flags) &&
+        follows(node, range, bucket, key, old);
+    uint8_t *at = node_put_as(node, range, bucket, key, value);
+    if (at == NULL || !patches) return at;
+    struct txn_effect *put = put_with(node, at);
+    if (put->entry->txn_place != (size_t)(put - node->txn.effects.at)) txn_supersede(node, put);
+    set_base(node, put, bucket, old);
+    return at;
 }
 
 /* The output of txn_encode_patched(). Patches of neighbouring effects share one EFFECT_PATCH if they can. */
@@ -59,13 +101,29 @@ static void close_patches(struct encoder *encoder)
     encoder->open.value.size = 0;
 }
 
-/* False: the patch would be no shorter than the put. */
+/* A follower must read the base, perhaps from disk. So the patch must save half of the value. */
+static bool add_key_patch(
+    struct encoder *encoder, const struct txn_effect *effect, struct effect put)
+{
+    close_patches(encoder);
+    size_t size = patch_encode(encoder->at + EFFECT_HEADER + put.key.size, put.value.size / 2,
+        put.value.size, effect->base_age, effect->base, put.value);
+    if (size == 0) return false;
+    put.kind = EFFECT_PATCH_KEY;
+    (void)effect_encode(encoder->at, &put, size);
+    encoder->at += effect_size(put.key.size, size);
+    return true;
+}
+
+/* False: the patch would save too little. */
 static bool add_patch(struct encoder *encoder, const struct txn_effect *effect)
 {
     struct bytes encoded = bytes_of(effect->at, effect->size);
     struct effect put, *open = &encoder->open;
     enum err err = effect_next(&encoded, &put);
     ASSERT(err == OK && put.kind == EFFECT_PUT);
+    if (stored_decode(put.bucket).kind == NODE_KEY_BUCKETS)
+        return add_key_patch(encoder, effect, put);
     struct bytes prefix = bytes_of(put.key.at, put.key.size - PATCH_NUMBER_SIZE);
     bool has_room = open->value.size + put.value.size <= VALUE_SIZE_MAX;
     if (!has_room || put.bucket != open->bucket || !bytes_equal(prefix, open->key))

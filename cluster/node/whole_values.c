@@ -21,7 +21,9 @@ enum {
     RENEWED_MS = 3000, /* a reader that is connected renews its mark more often */
 };
 
+/* The prefixes of the two marks of NODE_ALL_BUCKETS: for the continuous backups of 0.8.0 and 0.9.0. */
 #define NO_PREFIX bytes_of("", 0)
+#define NO_PATCHES bytes_of("p", 1)
 
 struct mark {
     struct table_link in_table;
@@ -159,13 +161,34 @@ bool node_is_watched(struct node *node, uint16_t range, uint16_t bucket, struct 
     return false;
 }
 
+void whole_values_note_level(struct node *node)
+{
+    uint16_t level = node->membership.table.level;
+    if (level >= LEVEL_PROGRAMS && level < LEVEL_KEY_PATCHES)
+        node->unmarked_lsn = node->host.log.durable + 1;
+}
+
+bool node_may_patch_key(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, uint8_t flags)
+{
+    uint8_t at[PREFIX_AT + PREFIX_MAX];
+    if (node_level(node) < LEVEL_KEY_PATCHES || node->unmarked_lsn != 0) return false;
+    const struct range_marks *marks = marks_of(node, range);
+    if (marks == NULL || node_has_older_backup(node)) return false;
+    return marks->all.count == 0 ||
+        (find(marks, key_of(NODE_ALL_BUCKETS, NO_PREFIX, at)) == NULL &&
+            find(marks, key_of(NODE_ALL_BUCKETS, NO_PATCHES, at)) == NULL &&
+            (value_type(flags) != TYPE_STRING || !node_is_watched(node, range, bucket, key)));
+}
+
 bool node_mark_prefix(struct node *node, uint16_t range, uint16_t bucket, struct bytes prefix)
 {
     uint8_t at[PREFIX_AT + PREFIX_MAX];
     struct range_marks *marks = marks_of(node, range);
     if (marks == NULL) return false;
     struct bytes key = key_of(bucket, prefix, at);
-    if (marks->all.count >= MARKS_MAX && find(marks, key) == NULL) key.size = PREFIX_AT;
+    if (marks->all.count >= MARKS_MAX && bucket != NODE_ALL_BUCKETS && find(marks, key) == NULL)
+        key.size = PREFIX_AT;
     struct mark *mark = find(marks, key);
     if (mark == NULL && (mark = add(marks, key)) == NULL) return false;
     renew(group_of(&node->host, range), mark);
@@ -174,7 +197,7 @@ bool node_mark_prefix(struct node *node, uint16_t range, uint16_t bucket, struct
 
 static bool is_of_all_keys(const struct mark *mark)
 {
-    return load_u16_be(mark->key + HEAD) == NODE_ALL_BUCKETS;
+    return mark->size == PREFIX_AT && load_u16_be(mark->key + HEAD) == NODE_ALL_BUCKETS;
 }
 
 /* Within a txn. False: no room. */
@@ -213,10 +236,11 @@ enum err node_store_marks(struct node *node, uint16_t range)
     return OK;
 }
 
-void node_mark_all_keys(struct node *node)
+void node_mark_all_keys(struct node *node, bool reads_pages)
 {
+    struct bytes prefix = reads_pages ? NO_PATCHES : NO_PREFIX;
     for (uint16_t range = 1; range <= (uint16_t)node->config.ranges; range++) {
-        if (node_serves(node, range) && !node_mark_prefix(node, range, NODE_ALL_BUCKETS, NO_PREFIX))
+        if (node_serves(node, range) && !node_mark_prefix(node, range, NODE_ALL_BUCKETS, prefix))
             (void)!node_store_marks(node, range); /* else in the next tick */
     }
 }
@@ -224,6 +248,7 @@ void node_mark_all_keys(struct node *node)
 void whole_values_tend(struct node *node)
 {
     lsn_t oldest = wal_past_begin(engine_wal(node->host.engine)).lsn;
+    if (node->unmarked_lsn < oldest) node->unmarked_lsn = 0;
     for (uint16_t range = 1; range <= (uint16_t)node->config.ranges; range++) {
         struct range_marks *marks = node_serves(node, range) ? marks_of(node, range) : NULL;
         if (marks == NULL) continue;

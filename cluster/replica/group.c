@@ -4,6 +4,7 @@
 #include "base/prefetch.h"
 #include "base/progress.h"
 #include "cluster/replica/replica.h"
+#include "storage/patch.h"
 
 /* One range's Raft group on this node: the core decides, this file does: log, then send, then apply. The order is
  * kept in one place, carry_out(): what a message rests on is in the log before it, and the message waits in
@@ -161,6 +162,8 @@ static enum err apply_effects(struct group *group, uint64_t index, uint8_t kind,
     if (time_ms > group->told.applied_ms) group->told.applied_ms = time_ms;
     struct entry *entry = entries_get(&group->entries, index);
     const struct entry *whole = entry != NULL ? entry->whole : NULL;
+    if (whole != NULL && patched_keys_size(effects) > 0)
+        engine_note_key_patch(group->host->engine, group->id, index);
     TRY(engine_apply_entry(group->host->engine, group->id, index,
         whole != NULL ? entry_effects(kind, bytes_of(whole->data, whole->size)) : effects));
     if (whole != NULL) group_drop_whole(group, entry);
@@ -657,7 +660,7 @@ void group_on_message(struct replica_host *host, uint16_t from, const struct mes
 }
 
 /* How many of the entries there is room for. What is admitted at once is limited like a record of the log, which each
- * entry fits, but not every run. */
+ * entry fits, but not every run. A patch counts with the value that it gives the memtable. */
 static uint32_t admitted(struct replica_host *host, const struct entry_run *run)
 {
     size_t most = wal_record_size_max(engine_wal(host->engine));
@@ -665,11 +668,13 @@ static uint32_t admitted(struct replica_host *host, const struct entry_run *run)
     uint32_t count = 0;
     while (count < run->count) {
         size_t next = entry_record_size(run->data[count].size);
-        if (size + next > most) break;
-        size += next;
+        size_t patched = patched_keys_size(entry_effects(run->kinds[count], run->data[count]));
+        if (size + next + (count > 0 ? patched : 0) > most) break;
+        size += next + patched;
+        host->turn.patched_bytes += patched;
         count++;
     }
-    if (count == 0 || engine_admit(host->engine, size) == OK) return count;
+    if (count == 0 || engine_admit(host->engine, size < most ? size : most) == OK) return count;
     /* a new leader serves no read until its first entry is committed, and that needs only the WAL */
     return run->kinds[0] == ENTRY_NOOP &&
         wal_admit(engine_wal(host->engine), entry_record_size(run->data[0].size)) == OK;
@@ -737,6 +742,7 @@ static enum err decode_append(
 
 void group_on_append(struct replica_host *host, uint16_t from, const struct message *message)
 {
+    enum { PATCHED_BYTES_MAX = 16 << 20 }; /* that admitted() may fail to see in the memtable */
     struct raft_message raft_message;
     static _Thread_local struct entry_run run;
     if (decode_append(message->body, &raft_message, &run) != OK) {
@@ -761,7 +767,7 @@ void group_on_append(struct replica_host *host, uint16_t from, const struct mess
     if (logs) log_accepted(group, &accept, raft_message.index, &run);
     if (run.count > 0) group->lags = raft_message.commit > group->raft.last + THROTTLE_CAUGHT_UP;
     /* the leader waits for the write, not for the apply; later messages may need the meta range's state */
-    carry_out(group, logs && group->id != META_RANGE);
+    carry_out(group, logs && group->id != META_RANGE && host->turn.patched_bytes <= PATCHED_BYTES_MAX);
 }
 
 /* ---- messages out ---- */

@@ -172,6 +172,7 @@ void host_apply_committed(struct replica_host *host)
         group->applying = false;
         group_apply(group);
     }
+    if (kept == 0) host->turn.patched_bytes = 0;
 }
 
 struct member_label host_label(struct replica_host *host, uint16_t number)

@@ -217,6 +217,7 @@ struct host_turn {
     uint16_t *reading; /* have reads that wait for a round */
     uint16_t *applying; /* followers that have logged entries, and apply when their write has begun */
     uint32_t dirty_count, reading_count, applying_count;
+    size_t patched_bytes; /* of the values that were offered as patches since `applying` was empty */
     /* Followers that no commit needs get their entries in batches (docs/decisions/0090-spare-followers.md). */
     bool has_unsent;
     uint64_t batch_due_ns;

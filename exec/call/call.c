@@ -157,19 +157,29 @@ void call_notify_now(struct call *call, uint32_t class, const char *event, struc
         exec_hooks.notify(call->host, class, event, call->bucket, key);
 }
 
-uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct value *value)
+/* `old` as in call_rewrite(). */
+static uint8_t *put_in_range(
+    struct call *call, struct bytes key, const struct value *value, const struct value *old)
 {
     ASSERT(call->view == NODE_PENDING);
     if (call->host->notifies != 0) exec_hooks.notify_put(call, key, value->flags);
     /* a rollback would leave other clients' watches marked */
     if (watch_touch(call->host, call->bucket, key)) call->may_start_over = false;
-    uint8_t *at = node_put_as(call->node, call_range_of(call, key), call->bucket, key, value);
+    uint16_t range = call_range_of(call, key);
+    uint8_t *at = old != NULL && old->bytes.size > 0
+        ? node_rewrite_as(call->node, range, call->bucket, key, value, old)
+        : node_put_as(call->node, range, call->bucket, key, value);
     if (at == NULL) call_refuse_no_room(call, ERR_TOO_LARGE);
     return at;
 }
 
-/* As node_put_as(). */
-static uint8_t *put_begin(struct call *call, struct bytes key, const struct value *value)
+uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct value *value)
+{
+    return put_in_range(call, key, value, NULL);
+}
+
+uint8_t *call_put_begin(
+    struct call *call, struct bytes key, const struct value *value, const struct value *old)
 {
     size_t size = value->bytes.size;
     /* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
@@ -182,12 +192,7 @@ static uint8_t *put_begin(struct call *call, struct bytes key, const struct valu
         return NULL;
     }
     const struct mode *mode = call_mode(call);
-    return mode->put != NULL ? mode->put(call, key, value) : call_put_in_range(call, key, value);
-}
-
-uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms)
-{
-    return put_begin(call, key, &(struct value){.bytes.size = size, .expires_ms = expires_ms});
+    return mode->put != NULL ? mode->put(call, key, value) : put_in_range(call, key, value, old);
 }
 
 bool call_allows_collections(struct call *call)
@@ -209,12 +214,13 @@ bool call_allows_collections(struct call *call)
     return false;
 }
 
-bool call_put_value(struct call *call, struct bytes key, const struct value *value)
+bool call_rewrite(
+    struct call *call, struct bytes key, const struct value *value, const struct value *old)
 {
     if (value->flags != TYPE_STRING && !call_allows_collections(call)) return false;
     const struct mode *mode = call_mode(call);
     if (mode->put_borrowed != NULL && mode->put_borrowed(call, key, value)) return true;
-    uint8_t *at = put_begin(call, key, value);
+    uint8_t *at = call_put_begin(call, key, value, old);
     if (at == NULL) return false;
     if (value->bytes.size > 0) memcpy(at, value->bytes.at, value->bytes.size);
     if (value->flags != PAGED_STRING) return true;
@@ -229,6 +235,18 @@ bool call_put_value(struct call *call, struct bytes key, const struct value *val
         reply_unreadable(call, err);
     }
     return false;
+}
+
+bool call_put_value(struct call *call, struct bytes key, const struct value *value)
+{
+    return call_rewrite(call, key, value, NULL);
+}
+
+bool call_set_expiry(struct call *call, struct bytes key, const struct value *old, int64_t expires_ms)
+{
+    struct value value = *old;
+    value.expires_ms = expires_ms;
+    return call_rewrite(call, key, &value, old);
 }
 
 bool call_delete_in_range(struct call *call, struct bytes key)

@@ -101,8 +101,17 @@ bool call_put(struct call *call, struct bytes key, struct bytes value, int64_t e
 bool call_allows_collections(struct call *call);
 /* Like call_put(), for a value of any type. A large value must belong to this key already. */
 bool call_put_value(struct call *call, struct bytes key, const struct value *value);
-/* Returns a buffer for a value of `size` bytes, which the caller fills at once. NULL: an error reply was written. */
-uint8_t *call_put_begin(struct call *call, struct bytes key, size_t size, int64_t expires_ms);
+/* Like call_put_value(), but the WAL may get only what differs from `old`: the value that this command has read of the
+ * key, as it is stored. NULL or empty: there is none. */
+bool call_rewrite(
+    struct call *call, struct bytes key, const struct value *value, const struct value *old);
+/* Gives `old`, which is as in call_rewrite(), another expiry (0: none). */
+bool call_set_expiry(
+    struct call *call, struct bytes key, const struct value *old, int64_t expires_ms);
+/* Like call_rewrite(), for a plain string of which `value` has only size and expiry. Returns a buffer that the caller
+ * fills at once. NULL: an error reply was written. */
+uint8_t *call_put_begin(
+    struct call *call, struct bytes key, const struct value *value, const struct value *old);
 bool call_delete(struct call *call, struct bytes key);
 /* Like call_put() and call_delete(), for an internal record in a hidden bucket. */
 bool call_put_hidden(

@@ -17,6 +17,7 @@
 struct opened {
     struct part_store parts;
     struct collection *collection;
+    struct value old; /* as in call_rewrite() */
     int64_t expires_ms; /* of the key */
     bool replaces; /* the key loses what it has, even if nothing takes its place */
     bool had_expiries; /* of fields, when a write opened it */
@@ -115,6 +116,7 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
 {
     struct opened *opened = open_value(call, key, value);
     if (opened == NULL) return NULL;
+    opened->old = *value;
     /* a hash whose last field has expired is gone, and so is the expiry of its key */
     if (opened->expires_ms != 0 && !collection_exists(opened->collection)) opened->expires_ms = 0;
     opened->had_expiries = command_has(call->command, COMMAND_WRITE) &&
@@ -412,7 +414,8 @@ static bool store(struct call *call, struct opened *opened)
     if (!opened->moved) {
         if (!collection_save(opened->collection, &value))
             return work_error(call->collections->work) == OK && remove_key(call, parts->key);
-        if (!call_has_room(call, parts->written) || !call_put_value(call, parts->key, &value))
+        if (!call_has_room(call, parts->written) ||
+            !call_rewrite(call, parts->key, &value, &opened->old))
             return false;
     }
     bool may_have_chore = collection_type(opened->collection) == TYPE_HASH &&

@@ -140,11 +140,16 @@ bool string_edit(struct string *string, const char *event, uint64_t least)
     uint64_t size = least > string->size ? least : string->size;
     ASSERT(string->copy == NULL);
     if (call_has_failed(call) || (size > string->size && !value_fits(call, size))) return false;
+    bool was_paged = string->pages != NULL;
     if (!choose_form(string, size)) return false;
     if (string->pages != NULL) {
         paged_string_extend(string->pages, size);
     } else {
-        string->copy = call_put_begin(call, string->key, size, string->expires_ms);
+        struct value old = {
+            .bytes = bytes_of(string->at, string->size), .version = string->version};
+        string->copy = call_put_begin(call, string->key,
+            &(struct value){.bytes.size = size, .expires_ms = string->expires_ms},
+            was_paged ? NULL : &old);
         if (string->copy == NULL) return false;
         if (string->size > 0) memcpy(string->copy, string->at, string->size);
         memset(string->copy + string->size, 0, size - string->size);

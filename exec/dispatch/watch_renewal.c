@@ -167,7 +167,7 @@ static bool search_entry(void *ctx, const struct past_entry *entry)
     search->found = search->in_target && effects_enter_attempt(rest, search->bucket);
     if (effects_are_staged(rest)) rest.size = 0;
     for (struct effect effect; !search->found && effect_next(&rest, &effect) == OK;) {
-        search->found = effect.kind == EFFECT_PUT &&
+        search->found = (effect.kind == EFFECT_PUT || effect.kind == EFFECT_PATCH_KEY) &&
             stored_plain(effect.bucket) == search->bucket && bytes_equal(effect.key, search->key);
     }
     return !search->found && search->bytes < SLICE_BYTES;

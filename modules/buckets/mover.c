@@ -232,13 +232,28 @@ static void add_patched(struct mover *mover, const struct effect *effect)
     struct patch patch;
     uint8_t at[EFFECT_KEY_MAX];
     while (patch_next(&rest, &patch) == OK) {
-        struct bytes key = patch_key(effect, &patch, at);
+        struct bytes key = patch_put(effect, &patch, at).key;
         struct value page = {0};
         enum err err = node_get_in(
             mover->host->node, NODE_COMMITTED, mover->range, effect->bucket, key, &page);
         struct effect put = effect_of(effect->bucket, key, &page);
         if (err == OK) add_part_or_chore(mover, &put);
         if (err != OK && err != ERR_NOT_FOUND) fail(mover, RANGE_LOST, err_text(err));
+    }
+}
+
+/* Likewise for a key. One that has expired is deleted in the target, where it may have an older expiry. */
+static void add_patched_key(struct mover *mover, const struct effect *effect)
+{
+    struct value value = {0};
+    enum err err = node_get_in(
+        mover->host->node, NODE_COMMITTED, mover->range, effect->bucket, effect->key, &value);
+    struct effect current = effect_of(effect->bucket, effect->key, &value);
+    if (err == ERR_NOT_FOUND) current.kind = EFFECT_DELETE;
+    if (err == OK || err == ERR_NOT_FOUND) {
+        add_key(mover, &current, mover->has_field_expiry);
+    } else {
+        fail(mover, RANGE_LOST, err_text(err));
     }
 }
 
@@ -272,6 +287,8 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
             fail(mover, RANGE_LOST, "the bucket was flushed");
         } else if (effect.kind == EFFECT_PATCH) {
             add_patched(mover, &effect);
+        } else if (effect.kind == EFFECT_PATCH_KEY) {
+            add_patched_key(mover, &effect);
         } else if (stored.kind != NODE_KEY_BUCKETS) {
             add_part_or_chore(mover, &effect);
         } else {

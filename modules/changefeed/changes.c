@@ -40,13 +40,16 @@ static bool change_of(
     /* an entry that is not staged has only live records, under whichever numbers these had then */
     struct stored_bucket stored = stored_decode(effect->bucket);
     if (stored.kind != NODE_KEY_BUCKETS && !all) return false;
-    change->kind = effect->kind == EFFECT_PUT ? CHANGE_PUT
-        : effect->kind == EFFECT_DELETE       ? CHANGE_DELETE
-                                              : CHANGE_CLEAR;
-    change->type = effect->kind == EFFECT_PUT ? value_shown_type(effect->flags) : 0;
+    bool is_patch = effect->kind == EFFECT_PATCH_KEY;
+    change->kind = effect->kind == EFFECT_PUT || is_patch ? CHANGE_PUT
+        : effect->kind == EFFECT_DELETE                   ? CHANGE_DELETE
+                                                          : CHANGE_CLEAR;
+    change->type = change->kind == CHANGE_PUT ? value_shown_type(effect->flags) : 0;
+    if (is_patch && change->type == TYPE_STRING)
+        change->type = PAGED_STRING; /* the log lacks its value, too */
     change->bucket = all ? CHANGE_ALL_BUCKETS : stored.owner;
     change->key = effect->key;
-    bool has_value = request->values && value_type(effect->flags) == TYPE_STRING;
+    bool has_value = request->values && !is_patch && value_type(effect->flags) == TYPE_STRING;
     change->value = bytes_of(effect->value.at, has_value ? effect->value.size : 0);
     return request->bucket == CHANGE_ALL_BUCKETS ||
         change_concerns(change, request->bucket, request->prefix);
@@ -62,7 +65,7 @@ static bool is_value_wanted(const struct collecting *collecting, const struct ch
             node_is_watched(node, collecting->range, change->bucket, change->key));
 }
 
-/* Without a copy, the log has only the pages that a write has touched. The store has the value while it is current. */
+/* Without a copy, the log has only the bytes that a write has changed. The store has the value while it is current. */
 static void put_change(struct collecting *collecting, struct change change)
 {
     struct node *node = collecting->host->node;
@@ -72,11 +75,11 @@ static void put_change(struct collecting *collecting, struct change change)
         is_value_wanted(collecting, &change) &&
         node_get_in(node, NODE_COMMITTED, collecting->range, change.bucket, change.key, &value) ==
             OK &&
-        value.flags == PAGED_STRING &&
         value.version ==
             node_bucket_settings(node, change.bucket)->layout.version_base + change.place.index &&
-        paged_string_show(
-            collecting->host, change.bucket, change.key, &value, &collecting->string) == OK &&
+        (value.flags != PAGED_STRING ||
+            paged_string_show(
+                collecting->host, change.bucket, change.key, &value, &collecting->string) == OK) &&
         value.flags == TYPE_STRING) {
         change.type = TYPE_STRING;
         change.value = value.bytes;

@@ -24,7 +24,7 @@ static void replay_pfcount(struct call *call)
     if (call_get(call, call->argv[1], &old) != OK || !hll_is_one(old.bytes) ||
         hll_merge(&hll, old.bytes) != OK)
         return;
-    uint8_t *at = call_put_begin(call, call->argv[1], old.bytes.size, old.expires_ms);
+    uint8_t *at = call_put_begin(call, call->argv[1], &old, NULL);
     if (at != NULL) hll_cache_count(memcpy(at, old.bytes.at, old.bytes.size), hll_count(&hll));
 }
 

@@ -86,15 +86,16 @@ bool log_replaces_leaderless(struct bytes effects)
     return ends_spare && names_leaderless;
 }
 
-bool log_needs_large(struct bytes entries)
+bool log_suits_older(struct bytes entries, bool reads_pages)
 {
     for (struct log_entry entry; log_entry_next(&entries, &entry) == OK;) {
         for (struct effect effect; effect_next(&entry.effects, &effect) == OK;) {
             struct value value = {.bytes = effect.value, .flags = effect.flags};
-            if (effect.kind == EFFECT_PUT && node_needs_large(effect.bucket, &value)) return true;
+            bool is_large = effect.kind == EFFECT_PUT && node_needs_large(effect.bucket, &value);
+            if (effect.kind == EFFECT_PATCH_KEY || (is_large && !reads_pages)) return false;
         }
     }
-    return false;
+    return true;
 }
 
 bool log_is_idle(struct bytes effects)

@@ -24,8 +24,8 @@ void log_fetch_free(struct log_fetch *fetch);
 /* These effects of range 0 end a `restore --replace` of a quorum or gossip bucket. No log has that bucket's keys, and
  * an earlier full backup has only some or none of them. */
 bool log_replaces_leaderless(struct bytes effects);
-/* Returns whether one of these fetched entries puts a record that 0.8.0 cannot restore. */
-bool log_needs_large(struct bytes entries);
+/* Returns whether the command of 0.9.0, or without `reads_pages` that of 0.8.0, can restore these fetched entries. */
+bool log_suits_older(struct bytes entries, bool reads_pages);
 /* Returns whether the effects change nothing, or only the record of a continuous backup's progress. */
 bool log_is_idle(struct bytes effects);
 

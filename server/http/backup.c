@@ -22,15 +22,29 @@ uint32_t request_backup_format(const struct request *request)
 {
     struct bytes agent = request->head->command;
     static const uint8_t by_minor[] = {2, 2, 4, 4, 4, 5, 6, 6, 7};
-    struct bytes version, minor;
+    struct bytes version, format, minor;
     uint64_t number;
     if (agent.size == 0) return BACKUP_FORMAT;
-    if (text_cut(&agent, ' ', &version) && text_take_prefix(&agent, "backup-format/") &&
-        bytes_decimal(agent, UINT32_MAX, &number))
+    (void)text_cut(&agent, ' ', &version);
+    (void)text_cut(&agent, ' ', &format);
+    if (text_take_prefix(&format, "backup-format/") && bytes_decimal(format, UINT32_MAX, &number))
         return (uint32_t)number;
     bool is_listed = text_take_prefix(&version, "0.") && text_cut(&version, '.', &minor) &&
         bytes_decimal(minor, sizeof by_minor - 1, &number);
     return is_listed ? by_minor[number] : BACKUP_FORMAT;
+}
+
+/* Returns the kind of cut after which the command can read the log. */
+static enum backup_scope cut_scope(const struct request *request)
+{
+    struct bytes agent = request->head->command;
+    if (agent.size == 0) return BACKUP_CUT;
+    if (request_backup_format(request) < BACKUP_FORMAT) return BACKUP_OLDER_CUT;
+    for (struct bytes word; agent.size > 0;) {
+        (void)text_cut(&agent, ' ', &word);
+        if (bytes_is_word(word, BACKUP_READS_KEY_PATCHES)) return BACKUP_CUT;
+    }
+    return BACKUP_UNPATCHED_CUT;
 }
 
 struct older_backup {
@@ -182,9 +196,7 @@ void request_make_cut(struct request *request)
 {
     struct node_backup **cut = &request->operation.cut;
     struct server *server = request->http->server;
-    enum backup_scope scope =
-        request_backup_format(request) < BACKUP_FORMAT ? BACKUP_OLDER_CUT : BACKUP_CUT;
-    enum err err = *cut != NULL ? OK : node_backup_open(server->node, scope, cut);
+    enum err err = *cut != NULL ? OK : node_backup_open(server->node, cut_scope(request), cut);
     connection_of(request)->ends_with_client = true; /* it may wait for a long command */
     if (err == OK) err = node_backup_read_all(*cut, &request->value);
     if (err == ERR_AGAIN || (err == ERR_BUSY && !request_is_older(request, BACKUP_TURN_MS))) {
@@ -210,8 +222,9 @@ void request_make_cut(struct request *request)
 
 static void take_log(struct request *request, enum err err)
 {
-    if (err == OK && request_backup_format(request) < BACKUP_FORMAT &&
-        log_needs_large(buffer_view(&request->value))) {
+    enum backup_scope scope = cut_scope(request);
+    if (err == OK && scope != BACKUP_CUT &&
+        !log_suits_older(buffer_view(&request->value), scope == BACKUP_UNPATCHED_CUT)) {
         /* the command then makes a new full backup, which converts the data or names it */
         request->value.size = 0;
         request_fail(request, 409, "log_gone", "these entries are too new for this command");

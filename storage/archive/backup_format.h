@@ -12,6 +12,9 @@
  * no files, no clock. Decoding treats every byte as hostile: sizes are bounded before anything
  * is allocated or read. */
 
+/* A word of the User-Agent of a command that can restore a log with EFFECT_PATCH_KEY. */
+#define BACKUP_READS_KEY_PATCHES "key-patches"
+
 enum {
     BACKUP_FORMAT = 8,
     BACKUP_FORMAT_LAYOUTS =

@@ -19,7 +19,7 @@ enum err log_replay_add(struct log_replay *replay, const struct log_entry *entry
 /* Begins a pass over the full backup. take() gets blocks of entries, as a backup has them. */
 enum err log_replay_begin(
     struct log_replay *replay, enum err (*take)(void *ctx, struct bytes raw), void *ctx) MUST_CHECK;
-/* Merges the next block of the full backup. ERR_CORRUPT also if a patch does not fit its page. */
+/* Merges the next block of the full backup. ERR_CORRUPT also if a patch does not fit its base. */
 enum err log_replay_merge(struct log_replay *replay, struct bytes raw) MUST_CHECK;
 /* Passes the remaining entries to take(). */
 enum err log_replay_end(struct log_replay *replay) MUST_CHECK;

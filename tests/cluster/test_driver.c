@@ -1247,6 +1247,22 @@ Test(driver, a_damaged_page_is_written_again_although_newer_changes_are_under_wa
     cr_assert_eq(page.bytes.at[0], 2);
 }
 
+Test(driver, a_damaged_value_that_patches_may_follow_is_written_again_although_it_changes)
+{
+    struct value value;
+    begin_as_leader(false);
+    (void)put("a", 300);
+    settle();
+    silence(true);
+    (void)put("a", 301);
+    turn();
+    cr_assert(is_mended("a", group()->applied));
+    silence(false);
+    run(500);
+    cr_assert_eq(node_get(world.node, NODE_COMMITTED, 0, bytes_of_text("a"), &value), OK);
+    cr_assert_eq(value.bytes.size, 301);
+}
+
 Test(driver, a_damaged_value_is_written_again_as_it_is_now)
 {
     begin_as_leader(false);

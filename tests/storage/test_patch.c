@@ -10,12 +10,11 @@
 
 /* ---- the codec ---- */
 
-static struct bytes patched(struct bytes encoded, struct bytes base, uint8_t at[PATCH_VALUE_MAX])
+static struct bytes patched(struct bytes encoded, struct bytes base, struct buffer *out)
 {
     struct patch patch;
-    struct bytes value = {0};
-    if (patch_next(&encoded, &patch) == OK) (void)patch_apply(&patch, base, at, &value);
-    return value;
+    bool fits = patch_next(&encoded, &patch) == OK && patch_apply(&patch, base, out) == OK;
+    return fits ? bytes_of(out->at, out->size) : (struct bytes){0};
 }
 
 /* Replaces some bytes in a few places. Few different bytes make runs that look alike. */
@@ -35,7 +34,8 @@ static size_t edit_at_random(struct prng *prng, uint8_t *at, size_t size, uint64
 
 Test(patch, gives_the_value_or_nothing)
 {
-    static uint8_t base[2000], value[2400], encoded[3000], result[PATCH_VALUE_MAX];
+    static uint8_t base[2000], value[2400], encoded[3000];
+    struct buffer result = {0};
     struct prng prng;
     prng_init(&prng, 1);
     for (uint32_t round = 0; round < 20000; round++) {
@@ -46,17 +46,18 @@ Test(patch, gives_the_value_or_nothing)
         struct bytes old = bytes_of(base, base_size);
         struct bytes new = bytes_of(value, edit_at_random(&prng, value, base_size, alphabet));
         size_t size = patch_encode(encoded, sizeof encoded, round, 1 + round, old, new);
-        struct bytes got = patched(bytes_of(encoded, size), old, result);
+        struct bytes got = patched(bytes_of(encoded, size), old, &result);
         ASSERT(got.at != NULL && bytes_equal(got, new));
 
         uint8_t *tight = malloc(size); /* for the sanitizer */
         ASSERT(patch_encode(tight, size - 1, round, 1 + round, old, new) == 0);
         memcpy(tight, encoded, size);
         tight[prng_below(&prng, size)] ^= (uint8_t)(1 << prng_below(&prng, 8));
-        got = patched(bytes_of(tight, size), old, result);
+        got = patched(bytes_of(tight, size), old, &result);
         ASSERT(got.at == NULL || bytes_equal(got, new));
         free(tight);
     }
+    buffer_deinit(&result);
 }
 
 Test(patch, has_little_more_than_the_changed_bytes)
@@ -73,6 +74,20 @@ Test(patch, has_little_more_than_the_changed_bytes)
     cr_expect_leq(patch_encode(encoded, sizeof encoded, 1, 1, small, large), 100 + 24);
     cr_expect_leq(patch_encode(encoded, sizeof encoded, 1, 1, large, small), 24);
     cr_expect_leq(patch_encode(encoded, sizeof encoded, 1, 1, large, large), 8);
+}
+
+Test(patch, fits_a_value_of_any_size_but_not_any_change)
+{
+    static uint8_t base[VALUE_SIZE_MAX], value[VALUE_SIZE_MAX], encoded[1 << 20];
+    struct bytes old = bytes_of(base, sizeof base), new = bytes_of(value, sizeof value);
+    struct buffer result = {0};
+    value[3] = value[sizeof value - 3] = 1;
+    size_t size = patch_encode(encoded, sizeof encoded, sizeof value, 1, old, new);
+    cr_expect_leq(size, 32);
+    cr_expect(bytes_equal(patched(bytes_of(encoded, size), old, &result), new));
+    memset(value, 1, UINT16_MAX);
+    cr_expect_eq(patch_encode(encoded, sizeof encoded, sizeof value, 1, old, new), 0);
+    buffer_deinit(&result);
 }
 
 /* ---- in the engine ---- */
@@ -250,6 +265,67 @@ Test(patch, a_snapshot_has_the_pages_that_were_patched_after_its_index)
     uint64_t base = write_page(&replica, EFFECT_PUT, 1);
     replica_checkpoint(&replica);
     (void)patch_page(&replica, 1, base, 1);
+    engine_checkpoint(replica.engine, ignore, NULL);
+    cr_assert_eq(snapshot_open(replica.engine, RANGE, &meta, &snapshot), OK);
+    cr_assert_eq(meta.index, base);
+    (void)engine_checkpoint_step(replica.engine);
+    while (snapshot_next(snapshot, &chunk) != ERR_NOT_FOUND)
+        replica_poll(&replica);
+    snapshot_progress(snapshot, &entries, &bytes);
+    cr_expect_eq(entries, 1);
+    snapshot_close(snapshot);
+    replica_destroy(&replica);
+}
+
+/* Returns the index of its entry. `base`: the version to patch; 0: the key is put. */
+static uint64_t write_key(struct replica *replica, const char *key, uint64_t base)
+{
+    static const uint8_t value[300];
+    uint8_t at[sizeof value];
+    uint64_t index = replica->ranges[RANGE].proposed + 1;
+    struct effect effect = {.kind = base != 0 ? EFFECT_PATCH_KEY : EFFECT_PUT,
+        .flags = base != 0 ? TYPE_HASH : TYPE_STRING,
+        .range = RANGE,
+        .expires_ms = INT64_MAX - (int64_t)index,
+        .key = bytes_of_text(key),
+        .value = bytes_of(value, sizeof value)};
+    if (base != 0) {
+        effect.value = bytes_of(at,
+            patch_encode(at, sizeof at, sizeof value, index - base, effect.value, effect.value));
+    }
+    replica_append(replica, &effect);
+    return index;
+}
+
+Test(patch, a_key_gets_the_flags_and_expiry_of_its_patch_also_from_a_replay)
+{
+    struct replica replica = {0};
+    struct value value;
+    replica_create(&replica);
+    uint64_t index = write_key(&replica, "k", 0);
+    replica_checkpoint(&replica);
+    index = write_key(&replica, "k", write_key(&replica, "k", index));
+    replica_crash(&replica);
+    replica_open(&replica);
+    cr_assert_eq(engine_get(replica.engine, RANGE, bytes_of("\0\0k", 3), &value), OK);
+    cr_expect(value.bytes.size == 300 && value.flags == TYPE_HASH && value.version == index);
+    cr_expect_eq(value.expires_ms, INT64_MAX - (int64_t)index);
+    engine_read_done(replica.engine);
+    replica_destroy(&replica);
+}
+
+Test(patch, a_snapshot_has_the_keys_that_were_patched_after_its_index_but_none_put_later)
+{
+    struct replica replica = {0};
+    struct range_meta meta;
+    struct snapshot *snapshot;
+    struct bytes chunk;
+    uint64_t entries, bytes;
+    replica_create(&replica);
+    uint64_t base = write_key(&replica, "patched", 0);
+    replica_checkpoint(&replica);
+    (void)write_key(&replica, "patched", base);
+    (void)write_key(&replica, "later", 0);
     engine_checkpoint(replica.engine, ignore, NULL);
     cr_assert_eq(snapshot_open(replica.engine, RANGE, &meta, &snapshot), OK);
     cr_assert_eq(meta.index, base);

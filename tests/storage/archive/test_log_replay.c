@@ -30,14 +30,21 @@ struct model {
     size_t patches;
 };
 
+/* Each key of a client begins with the one before, and ends with the zero that a big-endian index begins with. */
+static size_t size_of_key(size_t bucket, size_t number)
+{
+    return buckets[bucket] == 0 ? 1 + number : KEY_SIZE;
+}
+
 static void add_effect(struct model *model, uint16_t range, struct buffer *out)
 {
     uint64_t index = model->indexes[range], choice = prng_below(&model->prng, 20);
     size_t bucket = prng_below(&model->prng, BUCKETS), number = prng_below(&model->prng, KEYS);
     struct cell *cell = &model->cells[range][bucket][number], old = *cell;
     uint8_t key[KEY_SIZE] = {[KEY_SIZE - 1] = (uint8_t)number}, patch[2 * VALUE_SIZE];
-    struct effect effect = {
-        .range = range, .bucket = buckets[bucket], .key = bytes_of(key, sizeof key)};
+    struct effect effect = {.range = range,
+        .bucket = buckets[bucket],
+        .key = bytes_of(key, size_of_key(bucket, number))};
     bool is_page = effect.bucket >= NODE_PART_BUCKETS;
     if (choice == 0) {
         effect.kind = EFFECT_CLEAR_BUCKET;
@@ -53,9 +60,9 @@ static void add_effect(struct model *model, uint16_t range, struct buffer *out)
         effect.expires_ms = cell->expires_ms = is_page ? 0 : (int64_t)prng_below(&model->prng, 3);
         effect.value = bytes_of(cell->bytes, VALUE_SIZE);
     }
-    if (choice >= 8 && is_page && old.version != 0 && old.version < index) {
-        effect.kind = EFFECT_PATCH;
-        effect.key.size = VALUE_ID_SIZE;
+    if (choice >= 8 && effect.bucket != RECEIPT_BUCKET && old.version != 0 && old.version < index) {
+        effect.kind = is_page ? EFFECT_PATCH : EFFECT_PATCH_KEY;
+        if (is_page) effect.key.size = VALUE_ID_SIZE;
         effect.value = bytes_of(patch,
             patch_encode(patch, sizeof patch, number, index - old.version,
                 bytes_of(old.bytes, VALUE_SIZE), effect.value));
@@ -91,7 +98,8 @@ static struct buffer back_up(const struct model *model)
         const struct cell *cell = &model->cells[range][bucket][number];
         uint8_t key[2 + KEY_SIZE] = {[1 + KEY_SIZE] = (uint8_t)number};
         store_u16_be(key, buckets[bucket]);
-        struct backup_entry entry = {(uint16_t)range, bytes_of(key, sizeof key),
+        struct backup_entry entry = {(uint16_t)range,
+            bytes_of(key, 2 + size_of_key(bucket, number)),
             {.bytes = bytes_of(cell->bytes, VALUE_SIZE),
                 .expires_ms = cell->expires_ms,
                 .version = cell->version}};
