@@ -13,6 +13,7 @@ struct sequence {
     struct pubsub_position passed;
     struct pubsub_position given_up; /* up to here, messages that still come are too late */
     struct pubsub_position delivered; /* the last message of a range */
+    struct pubsub_position next_copy; /* that a node which gives up will deliver; count 0: none */
     struct pubsub_position published; /* this node's last pubsub_pass() in a range */
     struct pubsub_position copied; /* this node's last copy in a range, */
     uint64_t copied_ns; /* and when it was published */

@@ -60,6 +60,12 @@ static bool has_reached(struct pubsub *pubsub, struct pubsub_position position)
     return sequence == NULL || !is_before(reached(sequence), position);
 }
 
+static struct pubsub_position end_of_term_before(struct pubsub_position position)
+{
+    return (struct pubsub_position){
+        .range = position.range, .epoch = position.epoch - 1, .count = PUBSUB_TERM_END};
+}
+
 /* ---- receiving ---- */
 
 bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered_record *record)
@@ -67,17 +73,20 @@ bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered
     struct pubsub_position awaited = record->position;
     struct sequence *sequence = sequence_of(pubsub, awaited);
     if (sequence == NULL) return false;
+    if (sequence->next_copy.count != 0 && !is_before(awaited, sequence->next_copy) &&
+        (record->role != ORDER_ORIGINAL || is_before(sequence->next_copy, awaited)))
+        return true;
     struct pubsub_position now = reached(sequence);
     bool is_wait = record->role == ORDER_AFTER || record->role == ORDER_SKIPPED;
     if (record->role == ORDER_SKIPPED && now.epoch == 0) {
         /* this node has just started, and those messages were not counted for it */
         sequence->passed = sequence->delivered = awaited;
+        sequence->given_up = end_of_term_before(awaited);
     } else if (record->role != ORDER_COPY && !is_wait) {
         if (awaited.range == 0 || awaited.epoch <= now.epoch) return false;
         bool may_end = sequence->passed.epoch + 1 == awaited.epoch;
-        awaited.node = may_end ? sequence->passed.node : 0;
-        awaited.epoch--;
-        awaited.count = PUBSUB_TERM_END;
+        awaited = end_of_term_before(awaited);
+        if (may_end) awaited.node = sequence->passed.node;
         if (now.epoch == 0) sequence->given_up = awaited; /* no earlier leader was heard */
     }
     if (has_reached(pubsub, awaited)) return false;
@@ -216,16 +225,21 @@ static void give_up_waiting(struct pubsub *pubsub, const struct link *stalled)
         const struct copy *copy = &copies.all.at[i];
         struct pubsub_position before = copy->position;
         struct ordered_record record;
-        /* plain messages that wait for an earlier position come first */
+        /* Messages that wait for an earlier position come first, and no others: the leader may have passed this
+         * position without an original. */
+        sequence_of(pubsub, last)->next_copy = copy->position;
+        take_all(pubsub);
         before.count--;
         give_up_to(pubsub, before);
         struct sequence *sequence = sequence_of(pubsub, last);
+        sequence->next_copy.count = 0;
         if (!is_before(sequence->delivered, copy->position)) continue;
         sequence->delivered = copy->position;
         (void)record_get_ordered(bytes_of(copies.records.at + copy->at, copy->size), &record);
         topics_deliver(pubsub, &record.message, false);
-        give_up_to(pubsub, copy->position);
+        if (!has_reached(pubsub, copy->position)) sequence->given_up = copy->position;
     }
+    take_all(pubsub);
     give_up_to(pubsub, last);
     pubsub->is_giving_up = false;
     free(copies.all.at);

@@ -454,6 +454,35 @@ Test(pubsub, a_subscription_is_not_confirmed_while_its_stream_waits_at_a_live_pe
     cr_assert_eq(pubsub_audience(three->pubsub, TOPIC_CHANNEL, NAME("late")), 1);
 }
 
+Test(pubsub, copies_keep_their_places_if_the_leader_passes_them_without_originals)
+{
+    begin_first_term();
+    publish_at(two, ORDER_COPY, position_of(one, 1, 2));
+    publish_plain(two, 3);
+    turns(10); /* so the wait for this copy is given up first */
+    pubsub_await(one->pubsub, pubsub_mark(two->pubsub));
+    publish_at(two, ORDER_COPY, position_of(one, 1, 4));
+    publish_plain(two, 5);
+    pubsub_pass(one->pubsub, position_of(one, 1, 4));
+    turns(5000);
+    cr_assert(three->got[0] == 5 && three->gaps == 0);
+}
+
+Test(pubsub, a_new_node_takes_no_message_of_a_term_before_the_first_that_it_has_heard_of)
+{
+    begin_first_term();
+    pubsub_pass(one->pubsub, position_of(one, 1, PUBSUB_TERM_END));
+    publish_at(two, ORDER_ORIGINAL, position_of(two, 2, 8));
+    subscribe(restart(3), TOPIC_CHANNEL, "news");
+    publish_at(two, ORDER_ONLY, position_of(two, 2, 9));
+    turns(10);
+    pubsub_unsubscribe(one->pubsub, &one->subscriber, TOPIC_CHANNEL, NAME("news"));
+    pubsub_unsubscribe(two->pubsub, &two->subscriber, TOPIC_CHANNEL, NAME("news"));
+    publish_at(one, ORDER_ONLY, position_of(one, 1, 5));
+    turns(10);
+    cr_assert_eq(three->gaps, 1);
+}
+
 Test(pubsub, copies_replace_what_a_dead_leader_has_not_sent)
 {
     begin_first_term();
