@@ -16,7 +16,8 @@ from bench.runner.lab import ROOT, Failure, Lab, Skip, describe_machine
 from bench.runner.table import table_lines
 
 SUITES = {"peers": "bench.peers.suite", "programs": "bench.peers.programs", "tls": "bench.peers.tls",
-          "eviction": "bench.peers.eviction", "cluster": "bench.cluster.suite", "versions": "bench.versions"}
+          "eviction": "bench.peers.eviction", "cluster": "bench.cluster.suite", "versions": "bench.versions",
+          "sweep": "bench.sweep.suite"}
 Rows = Callable[[Any], Iterable[Any]]  # takes a Lab, and yields Rows of table.py
 Results = list[tuple[Any, float]]  # each Row, with the per cent of a core that other processes used meanwhile
 
@@ -37,6 +38,7 @@ class Suite:
     before_row: Callable[[Any], None] = do_nothing
     method: Callable[[argparse.Namespace], str] = lambda _: ""  # ends the heading
     lines: Callable[[Results], list[str]] = functools.partial(table_lines, markdown=False)
+    summary: Callable[[], list[str]] = list  # lines of Markdown after the table
     plot: Callable[[Results, str], None] = do_nothing
 
 
@@ -47,7 +49,7 @@ def parse_options(suite: Suite, parser: argparse.ArgumentParser, arguments: list
     add("--only", metavar="ROW[,ROW...]", default="", help="the same as a flag")
     add("--quick", action="store_true", help="one short round, with less data")
     add("--rounds", type=int, help=f"rounds of a row (default {suite.rounds}; with --quick 1)")
-    add("--seconds", type=float, help=f"length of a run (default {suite.seconds:g}; with --quick 2)")
+    add("--seconds", type=float, help=f"length of a run (default {suite.seconds:g}; with --quick {min(suite.seconds, 2):g})")
     add("--retries", type=int, default=parser.get_default("retries") or 0,
         help="how often a run is repeated if other processes disturb it (default %(default)s)")
     add("--program", default=os.environ.get("DURAMEN", os.path.join(ROOT, "build", "release", "duramen")), help="the duramen to measure")
@@ -64,7 +66,7 @@ def parse_options(suite: Suite, parser: argparse.ArgumentParser, arguments: list
     suite.set_defaults(options)
     options.names = options.names or list(suite.rows)
     options.rounds = options.rounds or (1 if options.quick else suite.rounds)
-    options.seconds = options.seconds or (2.0 if options.quick else suite.seconds)
+    options.seconds = options.seconds or (min(suite.seconds, 2.0) if options.quick else suite.seconds)
     for name in set(options.names) - set(suite.rows):
         parser.error(f"there is no row {name}; there are {', '.join(suite.rows)}")
     for program in options.program, getattr(options, "before", options.program):
@@ -100,10 +102,10 @@ def measure(suite: Suite, lab: Any) -> tuple[Results, list[str], bool]:
 def report(suite: Suite, lab: Any, results: Results, troubles: list[str]) -> None:
     options = lab.options
     heading = f"{describe_machine()}; {options.rounds} round(s) of {options.seconds:g} s{suite.method(options)}"
-    print(heading, "", *suite.lines(results), *troubles, sep="\n")
+    print(heading, "", *suite.lines(results), *suite.summary(), *troubles, sep="\n")
     if options.markdown:
         with open(options.markdown, "w", encoding="utf-8") as file:
-            print(heading, "\n".join(table_lines(results, True)), *troubles, sep="\n\n", file=file)
+            print(heading, "\n".join(table_lines(results, True) + suite.summary()), *troubles, sep="\n\n", file=file)
     if options.json:
         table = [{"row": row.name, "what": row.what, "ours": row.ours, "peer": row.peer, "value": row.value, "unit": row.unit,
                   "target": row.target, "at_least": row.least, "pass": row.passes(), "note": row.note, "others_percent": others}

@@ -21,7 +21,8 @@ TWO_RATES = r".* [1-9][\d,]*/s .* [1-9][\d,]*/s"
 
 
 def check_measures(script: str, result: str, *flags: str) -> None:
-    command = [os.path.join(SOURCE, "scripts", script), "--rounds", "1", "--seconds", "0.5", "--dir", DISK, *flags]
+    name, *suite = script.split()
+    command = [os.path.join(SOURCE, "scripts", name), *suite, "--rounds", "1", "--seconds", "0.5", "--dir", DISK, *flags]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     check(done.returncode == 0 and "not measured" not in done.stdout, script, done.stdout, done.stderr)
     check(re.search(result, done.stdout), "no result", done.stdout)
@@ -41,6 +42,11 @@ def test_tls() -> None:
 
 def test_programs() -> None:
     check_measures("bench-programs", "xadd" + TWO_RATES, "--program", DURAMEN, "--valkey", "redis-server", "xadd")
+
+
+def test_sweep() -> None:
+    check_measures("benchmark sweep", r"(?s)hset-40 .* µs, \d+ B .* µs, \d+ B .*geometric mean of 4 ratios", "--program", DURAMEN,
+                   "--valkey", "redis-server", "hset")
 
 
 def test_versions() -> None:

@@ -1,0 +1,1 @@
+"""The sweep over all commands: `scripts/benchmark sweep`."""

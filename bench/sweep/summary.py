@@ -1,0 +1,79 @@
+"""What the sweep's rows say together: the figures, the rows that grow, the worst rows, and the picture."""
+
+import dataclasses
+import statistics
+from collections.abc import Sequence
+
+from bench.sweep.measure import Cost
+
+FLOOR = 0.5
+LOGARITHM = 2  # from 100 to 10,000 a logarithm doubles
+WORST = 10
+
+
+@dataclasses.dataclass(frozen=True)
+class Result:
+    """A row at one size: the round with the median ratio."""
+    name: str
+    size: int
+    operation: str
+    ours: Cost
+    peer: Cost
+
+    def label(self) -> str:
+        return f"{self.name}-{self.size}"
+
+    def ratio(self) -> float:
+        return float(self.peer.cpu_us / self.ours.cpu_us)
+
+
+@dataclasses.dataclass(frozen=True)
+class Growth:
+    """By which factors a row's costs grow from its smallest size to its largest."""
+    name: str
+    cpu: tuple[float, float]  # ours and the peer's
+    logged: tuple[float, float]
+    is_whole: bool  # what the client sends or gets grows with the size
+
+    def is_faster(self) -> bool:
+        return any(ours > LOGARITHM * max(theirs, 1) for ours, theirs in (self.cpu, self.logged))
+
+
+def growth_of(sizes: Sequence[Result]) -> Growth:
+    small, large = sizes[0], sizes[-1]
+    sides = (small.ours, large.ours), (small.peer, large.peer)
+    our_cpu, their_cpu = (after.cpu_us / before.cpu_us for before, after in sides)
+    our_log, their_log = (max(after.logged, 1) / max(before.logged, 1) for before, after in sides)
+    return Growth(small.name, (our_cpu, their_cpu), (our_log, their_log),
+                  large.peer.traffic / small.peer.traffic > large.size / small.size / 10)
+
+
+def figure(number: float) -> str:
+    """With at least two digits that count."""
+    return f"{number:,.0f}" if number >= 100 else f"{number:.1f}" if number >= 10 else f"{number:.2f}" if number >= 0.1 else f"{number:.2g}"
+
+
+def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
+    return ["", *("| " + " | ".join(cells) + " |" for cells in (heads, ["---"] * len(heads), *rows)), ""]
+
+
+def lines(rows: Sequence[Sequence[Result]]) -> list[str]:
+    """As Markdown. Each of `rows` has the results of one row, by size."""
+    results = sorted((result for sizes in rows for result in sizes), key=Result.ratio)
+    if not results:
+        return []
+    low = sum(result.ratio() < FLOOR for result in results)
+    growing = sorted(filter(Growth.is_faster, map(growth_of, rows)), key=lambda growth: growth.cpu[1] / growth.cpu[0])
+    worst = sorted((min(sizes, key=Result.ratio) for sizes in rows), key=Result.ratio)[:WORST]
+    return [
+        "", f"The geometric mean of {len(results)} ratios is {statistics.geometric_mean(map(Result.ratio, results)):.2f}; "
+        f"{low} of them ({low / len(results):.1%}) are below {FLOOR}. The worst rows, each at its worst size:",
+        *table(["row", "ratio", "Duramen, µs", "peer, µs", "WAL, bytes", "AOF, bytes"],
+               [[f"`{result.label()}`", *map(figure, (result.ratio(), result.ours.cpu_us, result.peer.cpu_us)),
+                 f"{result.ours.logged:,.0f}", f"{result.peer.logged:,.0f}"] for result in worst]),
+        f"In {len(growing)} of {len(rows)} rows, CPU time or WAL grows over {LOGARITHM} times as much as the peer's"
+        f" ({sum(growth.is_whole for growth in growing)} of them send or return whole values). From the smallest size to the largest:",
+        *table(["row", "CPU time", "the peer's", "WAL", "AOF", "whole values"],
+               [[f"`{growth.name}`", *(figure(factor) + " ×" for factor in (*growth.cpu, *growth.logged)), "yes" if growth.is_whole else ""]
+                for growth in growing]),
+    ]
