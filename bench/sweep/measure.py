@@ -116,8 +116,10 @@ class Round:
         """Returns the server's CPU time, the number of operations, and their traffic."""
         self.runs += 1
         before = cpu_seconds(server)
-        counts = self.load.run(server.address, operation, clients=clients, first=self.runs * RUN_NUMBERS, pid=server.process.pid,
-                               cpu_seconds=seconds, dump=dump)
+        # Scans of one database in step with each other would find all keys in the CPU's cache.
+        clients, pipeline = (1, 1) if operation.startswith("SCAN ") else (clients, PIPELINE)
+        counts = self.load.run(server.address, operation, clients=clients, pipeline=pipeline, first=self.runs * RUN_NUMBERS,
+                               pid=server.process.pid, cpu_seconds=seconds, dump=dump)
         if counts.empty_replies > counts.operations / 2:
             raise Failure(f"{operation[:100]}: most replies are empty")
         return cpu_seconds(server) - before, counts.operations, counts.traffic

@@ -65,9 +65,9 @@ class Data:
 
 # In the database beside each data set. It is enough for the node to train a dictionary.
 BACKGROUND = [
-    ("SET other:session:<op> <json:1000> EX 9000 ; SET other:page:<op> <json:1000>", 1000),
+    ("SET other:session:<op> <json:1000> EX 9000 ; SET other:page:<op> <json:5000>", 200),
     ("RPUSH other:list <json:100> ; SADD other:set <text:20> ; ZADD other:zset <op> <text:20> ; XADD other:stream * data <json:100> ; "
-     "HSET other:hash <op> <json:100> ; HSET other:user:<op> name <text:10> ; EXPIRE other:user:<op> 9000", 300),
+     "HSET other:hash <op> <json:100> ; HSET other:user:<op> name <text:10> ; EXPIRE other:user:<op> 9000", 200),
 ]
 
 READ_SCRIPT = "return(redis.call('GET',KEYS[1]))"
