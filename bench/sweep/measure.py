@@ -88,16 +88,25 @@ class Round:
         self.servers[name] = server
         return server
 
+    def restart_node(self) -> Server:
+        """Its last checkpoint writes all data to the store."""
+        process = self.servers["duramen"].process
+        self.lab.stop(process)
+        if process.returncode != 0:
+            raise Failure(f"the node has ended with {process.returncode}")
+        return self.start("duramen")
+
     def set_up(self, name: str, rows: Sequence[str]) -> None:
         server = self.start(name)
         for operation, count in BACKGROUND:
             self.load.run(server.address, operation, count=count, pipeline=1024)
+        if name == "duramen":  # the values from which a node trains its first dictionary stay plain
+            server = self.restart_node()
+            if metrics(server)["store_compression_saved_bytes"] == 0 and "--compression=no" not in self.lab.settings:
+                raise Failure("the node compresses nothing")
         fill(self.load, server.address, self.data, self.size, [row for row in rows if name in ("duramen", peer_of(row))])
         if name == "duramen":
-            self.lab.stop(server.process)  # its last checkpoint writes all data to the store
-            if server.process.returncode != 0:
-                raise Failure(f"the node has ended with {server.process.returncode}")
-            server = self.start(name)
+            server = self.restart_node()
         prepare(server.address, self.data)
         wait_until_idle(server)
 

@@ -30,6 +30,8 @@ EXEMPT = {
                     "Valkey has no leases of keys; the suite cluster measures them"),
 }
 AGAINST_REDIS = {"delex", "digest", "increx", "xackdel", "xcfgset", "xdelex", "xnack"}  # rows whose commands Valkey lacks
+# Rows that store a whole value of the row's size, which no client sends. Their names may also end in "store".
+STORE_WHOLE = {"bitop", "copy", "copy-hash", "move", "pfmerge", "rename", "renamenx", "sort"}
 PEER_OPERATIONS = {"lmovem": "LMOVE {key} {key} LEFT RIGHT ; LMOVE {key} {key} LEFT RIGHT"}  # the same work; no peer has the command
 
 
@@ -65,7 +67,7 @@ class Data:
 
 # In the database beside each data set. It is enough for the node to train a dictionary.
 BACKGROUND = [
-    ("SET other:session:<op> <json:1000> EX 9000 ; SET other:page:<op> <json:5000>", 200),
+    ("SET other:session:<op> <json:4096> EX 9000 ; SET other:page:<op> <json:4096>", 200),
     ("RPUSH other:list <json:100> ; SADD other:set <text:20> ; ZADD other:zset <op> <text:20> ; XADD other:stream * data <json:100> ; "
      "HSET other:hash <op> <json:100> ; HSET other:user:<op> name <text:10> ; EXPIRE other:user:<op> 9000", 200),
 ]

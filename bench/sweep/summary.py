@@ -5,6 +5,7 @@ import statistics
 from collections.abc import Sequence
 
 from bench.sweep.measure import Cost
+from bench.sweep.rows import STORE_WHOLE
 
 FLOOR = 0.5
 LOGARITHM = 2  # from 100 to 10,000 a logarithm doubles
@@ -33,7 +34,7 @@ class Growth:
     name: str
     cpu: tuple[float, float]  # ours and the peer's
     logged: tuple[float, float]
-    is_whole: bool  # what the client sends or gets grows with the size
+    is_whole: bool  # a value of the row's size is sent, returned or stored
 
     def is_faster(self) -> bool:
         return any(ours > LOGARITHM * max(theirs, 1) for ours, theirs in (self.cpu, self.logged))
@@ -44,8 +45,8 @@ def growth_of(sizes: Sequence[Result]) -> Growth:
     sides = (small.ours, large.ours), (small.peer, large.peer)
     our_cpu, their_cpu = (after.cpu_us / before.cpu_us for before, after in sides)
     our_log, their_log = (max(after.logged, 1) / max(before.logged, 1) for before, after in sides)
-    return Growth(small.name, (our_cpu, their_cpu), (our_log, their_log),
-                  large.peer.traffic / small.peer.traffic > large.size / small.size / 10)
+    travels = large.peer.traffic / small.peer.traffic > large.size / small.size / 10
+    return Growth(small.name, (our_cpu, their_cpu), (our_log, their_log), travels or small.name.endswith("store") or small.name in STORE_WHOLE)
 
 
 def figure(number: float) -> str:
@@ -72,7 +73,7 @@ def lines(rows: Sequence[Sequence[Result]]) -> list[str]:
                [[f"`{result.label()}`", *map(figure, (result.ratio(), result.ours.cpu_us, result.peer.cpu_us)),
                  f"{result.ours.logged:,.0f}", f"{result.peer.logged:,.0f}"] for result in worst]),
         f"In {len(growing)} of {len(rows)} rows, CPU time or WAL grows over {LOGARITHM} times as much as the peer's"
-        f" ({sum(growth.is_whole for growth in growing)} of them send or return whole values). From the smallest size to the largest:",
+        f" ({sum(growth.is_whole for growth in growing)} of them send, return or store whole values). From the smallest size to the largest:",
         *table(["row", "CPU time", "the peer's", "WAL", "AOF", "whole values"],
                [[f"`{growth.name}`", *(figure(factor) + " ×" for factor in (*growth.cpu, *growth.logged)), "yes" if growth.is_whole else ""]
                 for growth in growing]),
