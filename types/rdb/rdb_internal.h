@@ -100,11 +100,34 @@ struct rdb_string {
     char digits[24];
 };
 
+static inline void reader_fail(struct reader *reader, enum err err)
+{
+    if (reader->err == OK) reader->err = err;
+    reader->rest.size = 0;
+}
+
 /* Fails the reader with ERR_CORRUPT unless `so` is true. */
-void reader_expect(struct reader *reader, bool so);
-struct bytes reader_bytes(struct reader *reader, uint64_t size);
+static inline void reader_expect(struct reader *reader, bool so)
+{
+    if (!so) reader_fail(reader, ERR_CORRUPT);
+}
+
+static inline struct bytes reader_bytes(struct reader *reader, uint64_t size)
+{
+    reader_expect(reader, size <= reader->rest.size);
+    return bytes_take(&reader->rest, reader->err == OK ? size : 0);
+}
+
 /* A number of up to 8 bytes: little-endian; the same with a sign; big-endian. */
-uint64_t reader_unsigned(struct reader *reader, size_t size);
+static inline uint64_t reader_unsigned(struct reader *reader, size_t size)
+{
+    struct bytes bytes = reader_bytes(reader, size);
+    uint64_t number = 0;
+    for (size_t i = 0; i < bytes.size; i++)
+        number |= (uint64_t)bytes.at[i] << 8 * i;
+    return number;
+}
+
 int64_t reader_signed(struct reader *reader, size_t size);
 uint64_t reader_big(struct reader *reader, size_t size);
 uint64_t reader_length(struct reader *reader);
@@ -118,7 +141,11 @@ void rdb_string_of(int64_t number, struct rdb_string *string_out);
 /* ---- writing bytes (types/rdb/writer.c); out of memory sets out->failed ---- */
 
 /* The lowest `size` bytes, little-endian. */
-void writer_number(struct buffer *out, uint64_t number, size_t size);
+static inline void writer_number(struct buffer *out, uint64_t number, size_t size)
+{
+    codec_put_bytes(out, bytes_of(&number, size));
+}
+
 void writer_length(struct buffer *out, uint64_t length);
 void writer_string(struct buffer *out, struct bytes string);
 void writer_footer(struct buffer *out, uint16_t version);

@@ -138,6 +138,8 @@ enum err rdb_read_string(
 static double score_of(struct bytes digits)
 {
     char text[UINT8_MAX + 1], *end;
+    int64_t integer;
+    if (bytes_integer(digits, &integer)) return (double)integer;
     if (digits.size == 0 || digits.size >= sizeof text) return NAN;
     memcpy(text, digits.at, digits.size);
     text[digits.size] = 0;

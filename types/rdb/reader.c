@@ -1,5 +1,3 @@
-#include <stdio.h>
-
 #include "base/progress.h"
 #include "types/rdb/rdb_internal.h"
 
@@ -9,32 +7,6 @@ enum {
     LZF_GAIN_MAX = 88, /* three bytes stand for up to 264 */
     BYTES_PER_STEP = 32,
 };
-
-static void reader_fail(struct reader *reader, enum err err)
-{
-    if (reader->err == OK) reader->err = err;
-    reader->rest.size = 0;
-}
-
-void reader_expect(struct reader *reader, bool so)
-{
-    if (!so) reader_fail(reader, ERR_CORRUPT);
-}
-
-struct bytes reader_bytes(struct reader *reader, uint64_t size)
-{
-    reader_expect(reader, size <= reader->rest.size);
-    return bytes_take(&reader->rest, reader->err == OK ? size : 0);
-}
-
-uint64_t reader_unsigned(struct reader *reader, size_t size)
-{
-    struct bytes bytes = reader_bytes(reader, size);
-    uint64_t number = 0;
-    for (size_t i = 0; i < bytes.size; i++)
-        number |= (uint64_t)bytes.at[i] << 8 * i;
-    return number;
-}
 
 int64_t reader_signed(struct reader *reader, size_t size)
 {
@@ -102,8 +74,11 @@ static struct bytes read_compressed(struct reader *reader, struct work *work)
 
 void rdb_string_of(int64_t number, struct rdb_string *string_out)
 {
-    int size = snprintf(string_out->digits, sizeof string_out->digits, "%lld", (long long)number);
-    string_out->bytes = bytes_of(string_out->digits, (size_t)size);
+    char *end = string_out->digits + sizeof string_out->digits;
+    char *at = decimal_before(end, number < 0 ? 0 - (uint64_t)number : (uint64_t)number);
+    if (number < 0) *--at = '-';
+    size_t size = (size_t)(end - at);
+    string_out->bytes = bytes_of(memmove(string_out->digits, at, size), size);
 }
 
 void reader_string(struct reader *reader, struct work *work, struct rdb_string *string_out)

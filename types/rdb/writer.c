@@ -1,13 +1,12 @@
 #include "types/rdb/rdb_internal.h"
 
-void writer_number(struct buffer *out, uint64_t number, size_t size)
-{
-    codec_put_bytes(out, bytes_of(&number, size));
-}
-
 void writer_length(struct buffer *out, uint64_t length)
 {
-    size_t size = length < LENGTH_14 ? 1 : length < 1 << 14 ? 2 : length <= UINT32_MAX ? 4 : 8;
+    if (length < LENGTH_14) {
+        writer_number(out, length, 1);
+        return;
+    }
+    size_t size = length < 1 << 14 ? 2 : length <= UINT32_MAX ? 4 : 8;
     if (size == 2) length |= LENGTH_14 << 8;
     if (size > 2) writer_number(out, size == 4 ? LENGTH_32 : LENGTH_64, 1);
     writer_number(out, __builtin_bswap64(length) >> (64 - 8 * size), size);
