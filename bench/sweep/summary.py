@@ -46,7 +46,8 @@ def growth_of(sizes: Sequence[Result]) -> Growth:
     our_cpu, their_cpu = (after.cpu_us / before.cpu_us for before, after in sides)
     our_log, their_log = (max(after.logged, 1) / max(before.logged, 1) for before, after in sides)
     travels = large.peer.traffic / small.peer.traffic > large.size / small.size / 10
-    return Growth(small.name, (our_cpu, their_cpu), (our_log, their_log), travels or small.name.endswith("store") or small.name in STORE_WHOLE)
+    is_stored = small.name.endswith("store") or small.name in STORE_WHOLE
+    return Growth(small.name, (our_cpu, their_cpu), (our_log, their_log), travels or is_stored)
 
 
 def figure(number: float) -> str:
@@ -73,7 +74,8 @@ def lines(rows: Sequence[Sequence[Result]]) -> list[str]:
                [[f"`{result.label()}`", *map(figure, (result.ratio(), result.ours.cpu_us, result.peer.cpu_us)),
                  f"{result.ours.logged:,.0f}", f"{result.peer.logged:,.0f}"] for result in worst]),
         f"In {len(growing)} of {len(rows)} rows, CPU time or WAL grows over {LOGARITHM} times as much as the peer's"
-        f" ({sum(growth.is_whole for growth in growing)} of them send, return or store whole values). From the smallest size to the largest:",
+        f" ({sum(growth.is_whole for growth in growing)} of them send, return or store whole values)."
+        " From the smallest size to the largest:",
         *table(["row", "CPU time", "the peer's", "WAL", "AOF", "whole values"],
                [[f"`{growth.name}`", *(figure(factor) + " ×" for factor in (*growth.cpu, *growth.logged)), "yes" if growth.is_whole else ""]
                 for growth in growing]),
