@@ -242,30 +242,50 @@ static bool begin_build(struct call *call, struct build_request request, struct 
     return begun;
 }
 
+/* Copies the parts of a large value byte for byte, as a build would, and stores its header with a new id. */
+static bool copy_parts(struct call *call, uint16_t from_bucket, struct bytes from,
+    const struct value *value, struct bytes to)
+{
+    enum { PIECE_BYTES = 256 << 10, BYTES_PER_STEP = 8 };
+    ASSERT((value->flags & VALUE_LARGE) != 0);
+    struct part_store source = part_store_of(
+        call->host, call->view, node_range_of(call->node, from_bucket, from), from_bucket, from);
+    struct part_store target = part_store_of(
+        call->host, call->view, node_range_of(call->node, call->bucket, to), call->bucket, to);
+    struct work *work = call_work(call);
+    if (work == NULL) return false;
+    struct bytes left = collection_roots(work, value);
+    uint8_t *header = work_take(work, value->bytes.size);
+    if (work_error(work) != OK) return false;
+    memcpy(header, value->bytes.at, value->bytes.size);
+    target.store.new_id(&target.store, header);
+    while (left.size > 0) {
+        size_t before = target.written;
+        left = collection_copy_parts(
+            work, &source.store, value->bytes.at, &target.store, header, left, PIECE_BYTES);
+        if (!work_spend(work, (target.written - before) / BYTES_PER_STEP)) return false;
+    }
+    struct value copy = *value;
+    copy.bytes.at = header;
+    return call_has_room(call, target.written) && call_put_whole(call, to, &copy);
+}
+
 bool call_copy(struct call *call, uint16_t from_bucket, struct bytes from,
     const struct value *value, struct bytes to)
 {
-    uint8_t type = value_type(value->flags);
-    if (!call_has(call, MODE_COLLECTIONS) || value->flags == TYPE_STRING)
-        return call_put_value(call, to, value);
+    if (!call_has(call, MODE_COLLECTIONS)) return call_put_value(call, to, value);
+    if ((value->flags & VALUE_LARGE) == 0) return call_put_whole(call, to, value);
     const struct bytes names[] = {to, from, bytes_of(&from_bucket, sizeof from_bucket)};
     const struct build_request request = {.argc = 3, .argv = names};
     const struct build *build = build_find(call, request);
     if (build != NULL) return put_built(call, build, to, value->expires_ms);
-    if ((value->flags & VALUE_LARGE) != 0 && is_long_copy(call, from_bucket, from, value)) {
+    if (is_long_copy(call, from_bucket, from, value)) {
         struct buffer sources = {0};
         if (call_work(call) == NULL) return false;
         build_add_source(&sources, from_bucket, from);
         if (begin_build(call, request, &sources)) return false;
     }
-    uint16_t to_bucket = call->bucket;
-    call->bucket = from_bucket;
-    struct collection *source = call_open_value(call, from, value);
-    call->bucket = to_bucket;
-    struct collection *target =
-        source == NULL ? NULL : call_create(call, to, type, value->expires_ms);
-    if (target != NULL) collection_copy(source, target);
-    return target != NULL && work_error(call->collections->work) == OK;
+    return copy_parts(call, from_bucket, from, value, to);
 }
 
 bool call_move(struct call *call, struct bytes from, const struct value *value, struct bytes to)

@@ -225,19 +225,13 @@ static void change_group(struct model *model, struct collection *stream, uint32_
     wanted->there = false;
 }
 
-static void play(uint64_t seed, uint32_t rounds, uint32_t batch_max, bool copies)
+static void play(uint64_t seed, uint32_t rounds, uint32_t batch_max)
 {
     struct model *model = calloc(1, sizeof *model);
     struct shelf *shelf = &model->shelf;
     shelf_init(shelf, TYPE_STREAM, seed);
     for (uint32_t round = 0; round < rounds; round++) {
         struct collection *stream = shelf_open(shelf);
-        if (copies && round % 50 == 49) {
-            struct value nothing = {.flags = TYPE_STREAM};
-            shelf->collection = collection_open(shelf->work, &shelf->store, &nothing);
-            collection_copy(stream, shelf->collection);
-            stream = shelf->collection;
-        }
         for (uint32_t changes = 1 + below(model, 3); changes > 0; changes--) {
             (below(model, 2) == 0 ? change_entries : change_group)(
                 model, stream, 1 + below(model, batch_max));
@@ -255,14 +249,14 @@ static void play(uint64_t seed, uint32_t rounds, uint32_t batch_max, bool copies
 Test(stream, is_as_its_model_while_it_becomes_large)
 {
     for (uint64_t seed = 0; seed < 40; seed++)
-        play(seed, 12, 2, false);
+        play(seed, 12, 2);
 }
 
 Test(stream, is_as_its_model_in_trees)
 {
-    play(1, 400, 25, false);
-    play(2, 100, 150, false);
-    play(3, 200, 20, true);
+    play(1, 400, 25);
+    play(2, 100, 150);
+    play(3, 200, 20);
 }
 
 Test(stream, exists_without_entries_until_it_is_cleared)

@@ -604,24 +604,6 @@ void collection_set(struct collection *collection, uint64_t position, struct byt
     check_form(collection);
 }
 
-void collection_copy(struct collection *from, struct collection *to)
-{
-    struct element element;
-    ASSERT(from != to && from->type == to->type);
-    if (from->type == TYPE_STREAM || from->type == TYPE_STRING) {
-        (from->type == TYPE_STREAM ? stream_copy : paged_string_copy)(from, to);
-        return;
-    }
-    collection_walk(from, 0, 0);
-    while (collection_next(from, &element)) {
-        if (to->type == TYPE_LIST) {
-            collection_insert(to, to->trees[BY_RANK].count, element.value);
-        } else {
-            (void)collection_put(to, &element);
-        }
-    }
-}
-
 uint64_t collection_parts_size(struct collection *collection, uint64_t samples)
 {
     enum { READ_MAX = 1 << 20 };

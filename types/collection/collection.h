@@ -135,8 +135,6 @@ bool collection_is_changed(const struct collection *collection);
 bool collection_save(struct collection *collection, struct value *value_out);
 /* Removes all elements, at no cost. */
 void collection_clear(struct collection *collection);
-/* Puts all elements into `to`, which is empty and of the same type. */
-void collection_copy(struct collection *from, struct collection *to);
 
 /* A walk begins at a position (0 for hashes and sets, which have none), or at the first member that is not below
  * `from` (not for lists; a small collection begins at its beginning). Any other call with the collection ends it. */

@@ -317,7 +317,6 @@ bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TR
 
 /* Stores the current chunk, if it has changed. */
 void paged_string_flush(struct collection *string);
-void paged_string_copy(struct collection *from, struct collection *to);
 
 /* ---- stream_form.c: the stream versions of functions in collection.c ---- */
 
@@ -329,7 +328,6 @@ bool stream_decode(struct collection *stream, struct bytes rest);
 /* Writes what follows the header of a large value, and returns its size. */
 size_t stream_encode_state(const struct collection *stream, uint8_t at[STREAM_STATE_MAX]);
 struct bytes stream_encode_small(const struct collection *stream);
-void stream_copy(struct collection *from, struct collection *to);
 uint64_t stream_parts_size(struct collection *stream, uint64_t samples);
 
 #endif

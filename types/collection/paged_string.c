@@ -190,14 +190,3 @@ uint64_t paged_string_skip_hole(struct collection *string, uint64_t offset)
     work_fail(string->parts.work, ERR_CORRUPT);
     return size;
 }
-
-void paged_string_copy(struct collection *from, struct collection *to)
-{
-    uint64_t size = paged_string_size(from), offset = paged_string_skip_hole(from, 0);
-    paged_string_extend(to, size);
-    while (offset < size && enter(from, offset / CHUNK_SIZE)) {
-        paged_string_write(
-            to, offset, bytes_of(from->string.chunk, share_of(offset, size - offset)));
-        offset = paged_string_skip_hole(from, offset + CHUNK_SIZE);
-    }
-}

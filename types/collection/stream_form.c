@@ -174,23 +174,6 @@ static void check_form(struct collection *stream)
 
 /* ---- all records ---- */
 
-void stream_copy(struct collection *from, struct collection *to)
-{
-    struct work *work = from->parts.work;
-    to->stream = from->stream;
-    to->changed = true;
-    for (int tree = 0; tree < TREES; tree++) {
-        struct item *item;
-        tree_seek_position(&from->trees[tree], 0);
-        while (work_spend(work, STEPS_TO_FIND) && (item = tree_next(&from->trees[tree])) != NULL &&
-            parts_read_member(&from->parts, item) && parts_read_value(&from->parts, item) &&
-            work_spend(work, (item->member.size + item->value.size) / BYTES_PER_COPY_STEP)) {
-            append(&to->trees[tree], item);
-            check_form(to);
-        }
-    }
-}
-
 uint64_t stream_parts_size(struct collection *stream, uint64_t samples)
 {
     enum { SAMPLES_MAX = 1 << 16 };

@@ -93,6 +93,24 @@ def test_removed_members_are_gone_at_once_and_purged_later():
         verify(node)
 
 
+def test_a_short_copy_takes_over_what_its_source_has_left_to_remove():
+    """Its pages are copied as they are, with removed members and with fields that will expire."""
+    count, fields = 15000, ["field:%d" % i for i in range(1000)]
+    with Node() as node, node.client() as client:
+        fill(client, "zadd", "z", end=count)
+        client.must("HSET", "h", "long", "x" * 5000, *itertools.chain(*zip(fields, fields)))
+        parts = stored(node)[0]
+        replies = client.pipeline([
+            ("MULTI",), ("ZREMRANGEBYSCORE", "z", "-inf", count - 101), ("HPEXPIRE", "h", 300, "FIELDS", len(fields), *fields),
+            ("COPY", "z", "z2"), ("COPY", "h", "h2"), ("DEL", "z", "h"), ("ZSCORE", "z2", member(5)), ("HLEN", "h2"), ("EXEC",)])[-1]
+        check(replies[2:] == [1, 1, 2, None, len(fields) + 1], replies[2:])
+        eventually(lambda: stored(node)[1] == 0 and stored(node)[0] < parts / 20, what="the pages are freed")
+        check(client.pipeline([("ZCARD", "z2"), ("HGETALL", "h2")]) == [100, [b"long", b"x" * 5000]])
+        client.must("DEL", "z2", "h2")
+        eventually(lambda: stored(node) == [0, 0], what="no page is left")
+        verify(node)
+
+
 def test_a_build_notices_a_new_source_and_holds_writers():
     def begin_union():
         client.send("SUNIONSTORE", "u", "b", "a", "a")
