@@ -19,6 +19,7 @@ from bench.sweep.rows import AGAINST_REDIS, BACKGROUND, PEER_OPERATIONS, SCRIPTS
 
 CLIENTS = 16
 RUN_NUMBERS = 10**9  # a run's operations have higher numbers than those of earlier runs, and than any score that was loaded
+NODE_RECORDS = 1024  # bytes that a node may log by itself during a run
 QUIET_SECONDS = 0.012  # more than a tick of the node's loop
 
 
@@ -147,6 +148,8 @@ class Round:
         logged_after, checkpoints_after = progress(server)
         if checkpoints_after != checkpoints and may_repeat:
             return self.cost(server, row, operation, clients, dump, False)
+        if row in self.data.reads and logged_after - logged < NODE_RECORDS:
+            logged_after = logged
         return Cost(used / operations * 1e6, (logged_after - logged) / operations, traffic / operations)
 
     def measure(self, row: str) -> tuple[Cost, Cost]:

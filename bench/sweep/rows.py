@@ -32,6 +32,7 @@ EXEMPT = {
 AGAINST_REDIS = {"delex", "digest", "increx", "xackdel", "xcfgset", "xdelex", "xnack"}  # rows whose commands Valkey lacks
 # Rows that store a whole value of the row's size, which no client sends. Their names may also end in "store".
 STORE_WHOLE = {"bitop", "copy", "copy-hash", "move", "pfmerge", "rename", "renamenx", "sort"}
+WALKS = {"scan", "scan-type", "keys"}  # larger values come with fewer keys, so the growth of these rows is that for one key
 PEER_OPERATIONS = {"lmovem": "LMOVE {key} {key} LEFT RIGHT ; LMOVE {key} {key} LEFT RIGHT"}  # the same work; no peer has the command
 
 

@@ -5,7 +5,7 @@ import statistics
 from collections.abc import Sequence
 
 from bench.sweep.measure import Cost
-from bench.sweep.rows import STORE_WHOLE
+from bench.sweep.rows import KEYSPACE, STORE_WHOLE, WALKS
 
 FLOOR = 0.5
 LOGARITHM = 2  # from 100 to 10,000 a logarithm doubles
@@ -43,7 +43,8 @@ class Growth:
 def growth_of(sizes: Sequence[Result]) -> Growth:
     small, large = sizes[0], sizes[-1]
     sides = (small.ours, large.ours), (small.peer, large.peer)
-    our_cpu, their_cpu = (after.cpu_us / before.cpu_us for before, after in sides)
+    fewer_keys = KEYSPACE.keys[small.size] / KEYSPACE.keys[large.size] if small.name in WALKS else 1
+    our_cpu, their_cpu = (fewer_keys * after.cpu_us / before.cpu_us for before, after in sides)
     our_log, their_log = (max(after.logged, 1) / max(before.logged, 1) for before, after in sides)
     travels = large.peer.traffic / small.peer.traffic > large.size / small.size / 10
     is_stored = small.name.endswith("store") or small.name in STORE_WHOLE

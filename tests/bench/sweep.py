@@ -87,9 +87,9 @@ def test_the_load_follows_cursors_and_reports_errors():
 
 
 def test_summary():
-    def row(name, cpu, logged=(0, 0), traffic=(50, 50)):
+    def row(name, cpu, logged=(0, 0), traffic=(50, 50), sizes=(100, 10000)):
         return [summary.Result(name, size, "", measure.Cost(cpu[i], logged[i], traffic[i]), measure.Cost(1, 50, traffic[i]))
-                for i, size in enumerate((100, 10000))]
+                for i, size in enumerate(sizes)]
 
     rows = [row("flat", (0.25, 0.25)), row("logarithm", (0.5, 1)), row("linear", (1, 16)), row("logs", (1, 1), logged=(100, 10000)),
             row("whole", (0.125, 0.5), traffic=(100, 10000))]
@@ -98,6 +98,7 @@ def test_summary():
     named = [line.split("`")[1] for line in lines if "`" in line]
     check(named[0] == "linear-10000" and named[len(rows):] == ["linear", "whole", "logs"], named)
     check([line.split("`")[1] for line in lines if line.endswith("| yes |")] == ["whole"], lines)
+    check(summary.growth_of(row("scan", (1, 1), sizes=(200, 20000))).cpu[0] > 30, "the same time for fewer keys is growth")
     picture = xml.dom.minidom.parseString(chart.draw_distribution([0.0001, 1, 1.1, 1000], "title", "footer"))
     check(len(picture.getElementsByTagName("rect")) == 1 + 3, "a background and three bars")
 
