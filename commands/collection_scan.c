@@ -6,10 +6,10 @@
 
 /* HSCAN, SSCAN and ZSCAN.
  *
- * A small collection is answered whole. A large one is walked in the order of its members, so one that is there from
- * the first call to the last is met, whatever is written meanwhile. The cursor stands for a place that the host
- * remembers: the shortest beginning of the next member that is above the last one. A cursor that no node
- * knows any more begins anew, since members may be met twice. */
+ * A small collection, or a hash that has kept its order, is answered whole. Any other is walked in the order of its
+ * members, so one that is there from the first call to the last is met, whatever is written meanwhile. The cursor
+ * stands for a place that the host remembers: the shortest beginning of the next member that is above the last one. A
+ * cursor that no node knows any more begins anew, since members may be met twice. */
 
 enum {
     PAGE_COUNT_MAX = 8192, /* whatever COUNT says: that is a hint */
@@ -22,6 +22,7 @@ struct scan {
     struct bytes pattern;
     int64_t count;
     bool members_only;
+    bool has_pages; /* a later call can go on from a member */
 };
 
 struct match {
@@ -84,7 +85,7 @@ static bool fill_page(struct call *call, struct collection *collection, const st
     if (bytes_max > PAGE_BYTES) bytes_max = PAGE_BYTES;
     for (; collection_next(collection, &element); last = element.member, seen++) {
         bool full = seen >= (uint64_t)scan->count || bytes > bytes_max || matching > GLOB_WORK_MAX;
-        if (full && !collection_is_small(collection)) {
+        if (full && scan->has_pages) {
             struct bytes place = place_between(last, element.member);
             if (place.size <= KEY_SIZE_MAX) {
                 struct node_position position = node_position_behind(0, place);
@@ -142,7 +143,7 @@ static void run_collection_scan(struct call *call)
     if (scan.count > PAGE_COUNT_MAX || count <= WHOLE_COUNT) scan.count = PAGE_COUNT_MAX;
     if (cursor == 0 || !cursor_find(call->host, cursor_bucket(call), cursor, &position))
         position.key_size = 0;
-    collection_walk_from(collection, bytes_of(position.key, position.key_size),
+    scan.has_pages = collection_walk_from(collection, bytes_of(position.key, position.key_size),
         scan.members_only ? WALK_NO_VALUES : 0);
     if (fill_page(call, collection, &scan, &page)) reply_page(call, type, scan.members_only, page);
 }

@@ -13,7 +13,7 @@ void progress_walk(struct progress *progress, struct collection *collection)
     if (collection_type(collection) == TYPE_LIST) {
         collection_walk(collection, progress->position, 0);
     } else {
-        collection_walk_from(
+        (void)collection_walk_from(
             collection, progress->next.at != NULL ? progress->next : bytes_of("", 0), 0);
     }
 }

@@ -1,5 +1,5 @@
 layer(types SOURCES geohash.c hll.c score_text.c USES base m)
-layer(types_collection SOURCES collection/check.c collection/collection.c collection/hints.c collection/page.c
+layer(types_collection SOURCES collection/check.c collection/collection.c collection/hints.c collection/order.c collection/page.c
   collection/paged_string.c collection/parts.c collection/stream.c collection/stream_form.c collection/stream_group.c collection/sweep.c collection/tree.c
   collection/work.c
   USES base m)

@@ -27,7 +27,7 @@ static bool walk_few(struct collection *collection, int64_t most)
 {
     uint64_t count = collection_count(collection);
     if (count > (uint64_t)most || count > COMPACT_COUNT_MAX) return false;
-    collection_walk(collection, 0, 0);
+    collection_walk(collection, 0, WALK_ANY_ORDER);
     return true;
 }
 

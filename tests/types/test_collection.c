@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "tests/types/shelf.h"
 
 /* The layout against arrays. Inner loops use ASSERT, which costs a thousandth of Criterion's checks. */
@@ -151,7 +152,7 @@ static void expect_all(struct shelf *shelf, const struct member_model *model)
         count += is_there(shelf, model, name);
     ASSERT(collection_count(collection) == count);
     bool sorted = collection_type(collection) == TYPE_ZSET || !collection_is_small(collection);
-    collection_walk(collection, 0, 0);
+    collection_walk(collection, 0, WALK_ANY_ORDER);
     for (; collection_next(collection, &element); before = element, walked++) {
         expect_element(shelf, model, &element);
         ASSERT(!sorted || before.score < element.score ||
@@ -445,6 +446,191 @@ Test(collection, a_page_that_is_cut_short_gives_an_error_or_the_right_element)
         cr_expect_gt(refused, 30);
         shelf_deinit(&shelf);
     }
+}
+
+/* ---- the order of fields ---- */
+
+enum { ORDERED = 512 };
+
+struct order_model {
+    uint32_t names[ORDERED + 1], count;
+    int width; /* of the names */
+};
+
+static struct bytes field_of(struct text *text, const struct order_model *model, uint32_t name)
+{
+    return bytes_of(text->at, (size_t)snprintf(text->at, TEXT_MAX, "%0*u", model->width, name));
+}
+
+static uint32_t place_of(const struct order_model *model, uint32_t name)
+{
+    uint32_t place = 0;
+    while (place < model->count && model->names[place] != name)
+        place++;
+    return place;
+}
+
+static void forget(struct order_model *model, uint32_t place)
+{
+    uint32_t *at = model->names + place;
+    memmove(at, at + 1, (--model->count - place) * sizeof *at);
+}
+
+static void put_field(
+    struct shelf *shelf, struct order_model *model, uint32_t name, size_t size, int64_t expires_ms)
+{
+    static const char value[TEXT_MAX];
+    struct text text;
+    bool is_new = place_of(model, name) == model->count;
+    struct element field = {.member = field_of(&text, model, name),
+        .value = bytes_of(value, size),
+        .expires_ms = expires_ms};
+    ASSERT(collection_put(shelf->collection, &field) == is_new);
+    if (is_new) model->names[model->count++] = name;
+}
+
+static void remove_field(struct shelf *shelf, struct order_model *model, uint32_t place)
+{
+    struct text text;
+    ASSERT(collection_remove(shelf->collection, field_of(&text, model, model->names[place])));
+    forget(model, place);
+}
+
+static bool is_in_order(struct collection *hash, const struct order_model *model)
+{
+    struct element field;
+    struct text text;
+    uint32_t same = 0, count = 0;
+    collection_walk(hash, 0, 0);
+    for (; collection_next(hash, &field); count++) {
+        ASSERT(count < model->count);
+        same += bytes_equal(field.member, field_of(&text, model, model->names[count]));
+    }
+    ASSERT(count == model->count);
+    return same == count;
+}
+
+static bool is_stored_in_order(struct shelf *shelf, const struct order_model *model)
+{
+    bool in_order = is_in_order(shelf_open(shelf), model);
+    ASSERT(collection_walk_from(shelf->collection, bytes_of("", 0), 0) == !in_order);
+    close_well(shelf);
+    return in_order;
+}
+
+/* Gives a new hash these many fields, in falling order. */
+static void fill_falling(struct shelf *shelf, struct order_model *model, uint32_t count)
+{
+    *model = (struct order_model){.width = 8};
+    shelf_init(shelf, TYPE_HASH, 1);
+    shelf_open(shelf);
+    while (count > 0)
+        put_field(shelf, model, count--, 20, 0);
+    close_well(shelf);
+}
+
+static void change_fields(struct shelf *shelf, struct order_model *model, bool grows, size_t size)
+{
+    uint32_t what = below(shelf, 100), place = below(shelf, model->count + 1);
+    if (what < 20 && place < model->count) {
+        put_field(shelf, model, model->names[place], below(shelf, size + 1),
+            what % 2 == 0 ? 0 : INT32_MAX);
+    } else if (what < 25 && place < model->count) { /* it expires, and is set again */
+        uint32_t name = model->names[place];
+        put_field(shelf, model, name, size, shelf->now_ms);
+        forget(model, place);
+        put_field(shelf, model, name, size, 0);
+    } else if (what < (grows ? 90 : 35)) {
+        if (model->count < ORDERED) put_field(shelf, model, below(shelf, NAMES), size, 0);
+    } else if (place < model->count && model->count > 1) {
+        remove_field(shelf, model, place);
+    }
+}
+
+/* From one field to the limit and back, with trees of one to three levels. */
+Test(collection_order, fields_stay_in_the_order_of_their_arrival)
+{
+    for (uint32_t seed = 0; seed < 4; seed++) {
+        struct shelf shelf;
+        struct order_model model = {.width = seed % 2 == 0 ? 4 : 64};
+        uint32_t turns = 0;
+        shelf_init(&shelf, TYPE_HASH, seed);
+        if (seed >= 2) shelf.hints = hints_new(1 << 20);
+        for (uint32_t round = 0; turns < 4; round++) {
+            shelf_open(&shelf);
+            for (uint32_t i = round % 4 == 0 ? below(&shelf, 60) : 1; i > 0; i--)
+                change_fields(&shelf, &model, turns % 2 == 0, (size_t)model.width);
+            ASSERT_IF(round % 8 == 0, is_in_order(shelf.collection, &model));
+            close_well(&shelf);
+            ASSERT(is_stored_in_order(&shelf, &model));
+            turns += model.count == (turns % 2 == 0 ? ORDERED : 1);
+        }
+        shelf_deinit(&shelf);
+    }
+}
+
+Test(collection_order, a_hash_over_a_limit_loses_it_for_good)
+{
+    for (uint32_t run = 0; run < 4; run++) {
+        struct shelf shelf;
+        struct order_model model;
+        fill_falling(&shelf, &model, run == 0 ? ORDERED : 200);
+        cr_assert(is_stored_in_order(&shelf, &model));
+        shelf_open(&shelf);
+        if (run == 3) model.width = 65;
+        put_field(&shelf, &model, run == 1 ? 1 : 0, run == 1 || run == 2 ? 65 : 1, 0);
+        close_well(&shelf);
+        shelf_open(&shelf);
+        remove_field(&shelf, &model, model.count - 1);
+        close_well(&shelf);
+        model.width = 8;
+        cr_expect_not(is_stored_in_order(&shelf, &model), "run %u", run);
+        shelf_deinit(&shelf);
+    }
+}
+
+Test(collection_order, fields_with_the_same_tag_keep_their_places)
+{
+    enum { SLOTS = 1 << 20 };
+    struct shelf shelf;
+    struct order_model model;
+    struct text text;
+    struct {
+        uint32_t tag, name;
+    } *seen = calloc(SLOTS, sizeof *seen);
+    uint32_t name = ORDERED, twin = 0;
+    fill_falling(&shelf, &model, 200);
+    while (twin == 0) {
+        uint32_t tag = (uint32_t)hash64(0, field_of(&text, &model, ++name));
+        if (seen[tag % SLOTS].tag == tag) twin = seen[tag % SLOTS].name;
+        seen[tag % SLOTS].tag = tag;
+        seen[tag % SLOTS].name = name;
+    }
+    free(seen);
+    const uint32_t added[] = {name, 0, twin, 201};
+    for (uint32_t i = 0; i < 4; i++) {
+        shelf_open(&shelf);
+        put_field(&shelf, &model, added[i], 1, 0);
+        close_well(&shelf);
+        cr_assert(is_stored_in_order(&shelf, &model));
+    }
+    shelf_open(&shelf);
+    remove_field(&shelf, &model, place_of(&model, twin));
+    close_well(&shelf);
+    cr_assert(is_stored_in_order(&shelf, &model));
+    shelf_deinit(&shelf);
+}
+
+Test(collection_order, overwriting_a_field_writes_only_its_leaf)
+{
+    struct shelf shelf;
+    struct order_model model;
+    fill_falling(&shelf, &model, ORDERED);
+    shelf_open(&shelf);
+    put_field(&shelf, &model, 100, 20, 0);
+    close_well(&shelf);
+    cr_expect_eq(shelf.writes, 1);
+    shelf_deinit(&shelf);
 }
 
 /* ---- costs, in parts ---- */

@@ -15,7 +15,8 @@
  *
  * A small collection is a single leaf, of the tree that walks take: BY_RANK for lists and sorted sets, else BY_MEMBER,
  * and then it is not sorted. Members are searched from end to end there. It becomes large with the change that takes
- * it over the limits, and stays so until it is empty.
+ * it over the limits, and stays so until it is empty. A hash that becomes large keeps the order of its fields for
+ * a while: order.c.
  *
  * A long range of a sorted set is cut from BY_RANK alone, in whole branches. Its members stay in BY_MEMBER, where they
  * are *stale*, and that tree's count is then above the other's. While there is such a *surplus*, a member exists only
@@ -47,6 +48,11 @@ static struct tree *main_tree(struct collection *collection)
 {
     bool by_rank = is_ranked(collection) || collection->type == TYPE_STREAM;
     return &collection->trees[by_rank ? BY_RANK : BY_MEMBER];
+}
+
+static bool is_large_hash(const struct collection *collection)
+{
+    return collection->type == TYPE_HASH && collection->parts.large;
 }
 
 static bool has_expired(const struct collection *collection, const struct item *item)
@@ -146,6 +152,7 @@ static void make_empty(
     collection->trees[BY_RANK].wide = collection->type == TYPE_ZSET;
     if (collection->type == TYPE_ZSET) collection->trees[BY_MEMBER].leaf_bytes = MEMBER_LEAF_BYTES;
     collection->walked = NULL;
+    collection->order_room = NULL;
     collection->string = (struct string_head){0};
     if (collection->type == TYPE_STREAM) stream_make_empty(collection);
 }
@@ -291,20 +298,33 @@ void collection_walk(struct collection *collection, uint64_t position, uint32_t 
     collection->walk_flags = flags;
     collection->walk_counts = true;
     collection->walk_passed = back ? tree->count - 1 - position : position;
-    if (collection->walked != NULL) tree_seek_position(tree, position + back);
+    bool by_age = is_large_hash(collection) && (flags & WALK_ANY_ORDER) == 0;
+    collection->walk_fields = by_age ? order_fields(collection) : NULL;
+    if (collection->walked != NULL && collection->walk_fields == NULL)
+        tree_seek_position(tree, position + back);
 }
 
-void collection_walk_from(struct collection *collection, struct bytes from, uint32_t flags)
+bool collection_walk_from(struct collection *collection, struct bytes from, uint32_t flags)
 {
     ASSERT(collection->type != TYPE_LIST && (flags & WALK_BACK) == 0);
-    if (!collection->parts.large) {
+    collection->walk_fields = NULL;
+    if (!collection->parts.large ||
+        (is_large_hash(collection) && main_tree(collection)->count <= ORDER_FIELDS_MAX))
         collection_walk(collection, 0, flags);
-        return;
-    }
+    if (!collection->parts.large || collection->walk_fields != NULL) return false;
     collection->walked = &collection->trees[BY_MEMBER];
     collection->walk_flags = flags;
     collection->walk_counts = false;
     (void)tree_seek(collection->walked, 0, from);
+    return true;
+}
+
+static struct item *next_item(struct collection *collection)
+{
+    if (collection->walk_fields != NULL)
+        return *collection->walk_fields != NULL ? *collection->walk_fields++ : NULL;
+    if ((collection->walk_flags & WALK_BACK) != 0) return tree_previous(collection->walked);
+    return tree_next(collection->walked);
 }
 
 /* Answers say how many elements follow before these are read: a client would wait for ever for one that is missing. */
@@ -317,10 +337,8 @@ static bool end_walk(struct collection *collection)
 
 bool collection_next(struct collection *collection, struct element *element_out)
 {
-    struct tree *tree = collection->walked;
-    while (tree != NULL && work_spend(work_of(collection), 1)) {
-        struct item *item =
-            (collection->walk_flags & WALK_BACK) != 0 ? tree_previous(tree) : tree_next(tree);
+    while (collection->walked != NULL && work_spend(work_of(collection), 1)) {
+        struct item *item = next_item(collection);
         if (item == NULL) return end_walk(collection);
         if (has_expired(collection, item)) continue;
         collection->walk_passed++;
@@ -425,6 +443,7 @@ static void become_large(struct collection *collection)
         if (work_of(collection)->err != OK) return;
         change_rank(collection, item, item->member, false);
     }
+    if (collection->type == TYPE_HASH) order_begin(collection, leaf);
 }
 
 /* After an element was added, or has grown. */
@@ -482,9 +501,12 @@ static void put_large(struct collection *collection, struct item *old, const str
         change_rank(collection, item, item->member, false);
     }
     if (old != NULL) {
+        bool outgrows = collection->type == TYPE_HASH && order_fits(old) && !order_fits(item);
         tree_update(tree, item);
+        if (outgrows) order_give_up(collection);
     } else {
         tree_insert(tree, *item);
+        if (collection->type == TYPE_HASH) order_add(collection, item);
     }
 }
 
@@ -502,9 +524,12 @@ bool collection_put(struct collection *collection, const struct element *element
     if (old != NULL && is_stale(collection, old, element->member)) {
         remove_stale(collection);
         old = seek_member(collection, element->member);
+    } else if (old != NULL && has_expired(collection, old)) { /* it is a new field, and goes last */
+        (void)collection_remove(collection, element->member);
+        old = seek_member(collection, element->member);
     }
     if (old != NULL && !hash && (!item.numbered || old->number == item.number)) return false;
-    bool is_new = old == NULL || has_expired(collection, old);
+    bool is_new = old == NULL;
     item.member = work_copy(work, element->member);
     /* a value that was found, and only gets another expiry, keeps its part */
     bool same =
@@ -544,6 +569,7 @@ bool collection_remove(struct collection *collection, struct bytes member)
     if (collection->parts.large && item->numbered)
         change_rank(collection, item, work_copy(work_of(collection), member), true);
     tree_remove(member_tree(collection));
+    if (is_large_hash(collection)) order_remove(collection, member);
     collection->changed = true;
     return !expired && work_of(collection)->err == OK;
 }
@@ -611,7 +637,7 @@ uint64_t collection_parts_size(struct collection *collection, uint64_t samples)
     struct element element;
     if (!collection->parts.large) return 0;
     if (collection->type == TYPE_STREAM) return stream_parts_size(collection, samples);
-    collection_walk(collection, 0, 0);
+    collection_walk(collection, 0, WALK_ANY_ORDER);
     while (seen < samples && bytes < READ_MAX && collection_next(collection, &element)) {
         uint64_t member = ITEM_BYTES + element.member.size;
         bool in_both_trees = collection->type == TYPE_ZSET || element.expires_ms != 0;

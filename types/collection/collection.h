@@ -123,9 +123,9 @@ bool collection_exists(struct collection *collection);
 /* About how many bytes its parts take, judging by its first `samples` elements, of which it reads no more than some
  * megabytes. */
 uint64_t collection_parts_size(struct collection *collection, uint64_t samples);
-/* Returns whether the collection is stored as one value. Then the fields of a hash, and the members of a set, are in
- * the order of their arrival, unless all members are integers, which are sorted; otherwise they are in the order of
- * their bytes. */
+/* Returns whether the collection is stored as one value. Then the members of a set are in the order of their arrival,
+ * unless all are integers, which are sorted; otherwise they are in the order of their bytes. The fields of a hash keep
+ * the order of their arrival in a large one too, until it has over 512, or a field or value of over 64 bytes. */
 bool collection_is_small(const struct collection *collection);
 bool collection_is_changed(const struct collection *collection);
 /* Writes the parts that have changed, and sets bytes and flags of the value that the caller then stores. The collection
@@ -137,10 +137,11 @@ bool collection_save(struct collection *collection, struct value *value_out);
 void collection_clear(struct collection *collection);
 
 /* A walk begins at a position (0 for hashes and sets, which have none), or at the first member that is not below
- * `from` (not for lists; a small collection begins at its beginning). Any other call with the collection ends it. */
-enum walk_flags { WALK_BACK = 1, WALK_NO_VALUES = 2 };
+ * `from` (not for lists). Any other call with the collection ends it. */
+enum walk_flags { WALK_BACK = 1, WALK_NO_VALUES = 2, WALK_ANY_ORDER = 4 };
 void collection_walk(struct collection *collection, uint64_t position, uint32_t flags);
-void collection_walk_from(struct collection *collection, struct bytes from, uint32_t flags);
+/* False: the collection is short and not in the order of its bytes, so the walk begins at its beginning. */
+bool collection_walk_from(struct collection *collection, struct bytes from, uint32_t flags);
 /* False: there are no more. If that disagrees with collection_count(), the work ends with ERR_CORRUPT. */
 bool collection_next(struct collection *collection, struct element *element_out);
 

@@ -5,7 +5,8 @@
 #include "types/collection/stream.h"
 
 /* work.c has memory and steps; page.c the bytes of pages; parts.c reads and writes a collection's parts; tree.c makes
- * B+trees of them; collection.c the types of one or two trees, stream*.c streams; sweep.c takes trees apart. */
+ * B+trees of them; collection.c the types of one or two trees, stream*.c streams; order.c has the order of a hash's
+ * fields; sweep.c takes trees apart. */
 
 enum {
     /* A longer string is a part of its own. The page keeps the beginning of such a member, to compare with. */
@@ -243,6 +244,8 @@ struct tree {
     uint32_t deferred_count;
     uint64_t searched; /* part of the leaf that a key was last searched in */
     struct item *lent; /* holds the leaf that was read last, which is recycled for the next */
+    struct bytes note; /* see tree_note(); valid once the root is read */
+    uint64_t noted_part; /* the stored page that has the note as it is now; 0: none */
     struct page *cut_off; /* roots of what tree_cut() has left to be swept */
 };
 
@@ -277,6 +280,10 @@ void tree_remove(struct tree *tree);
 void tree_defer(struct tree *tree, struct deferred change);
 /* Removes items of a ranked tree, without reading whole branches. */
 void tree_cut(struct tree *tree, uint64_t first, uint64_t count);
+/* A tree that is not ranked may have a *note*: some bytes that its root stores as the key of the first child, which no
+ * search looks at. tree_note() invalidates the cursor, and must come before tree_set_note(), whose bytes must last. */
+struct bytes tree_note(struct tree *tree);
+void tree_set_note(struct tree *tree, struct bytes note);
 /* Writes the pages that have changed. */
 void tree_write(struct tree *tree);
 
@@ -306,12 +313,30 @@ struct collection {
     uint32_t walk_flags;
     bool walk_counts; /* the walk began at a position, so `walk_passed` is valid */
     uint64_t walk_passed; /* elements that the walk has passed */
+    struct item **walk_fields; /* what is left of order_fields(); NULL: the walk follows the tree */
+    uint8_t *order_room; /* for order.c */
     struct stream_head stream; /* of TYPE_STREAM */
     struct string_head string; /* of TYPE_STRING */
 };
 
 /* Consumes the header that all large values begin with. False: it is malformed. */
 bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TREES]);
+
+/* ---- order.c, for large hashes. All but order_fits() invalidate the cursor. ---- */
+
+/* Valkey's defaults of hash-max-listpack-entries and hash-max-listpack-value. A hash that exceeds one of them loses
+ * its order for good. */
+enum { ORDER_FIELDS_MAX = 512, ORDER_STRING_MAX = 64 };
+
+bool order_fits(const struct item *field);
+/* The hash has just become large, and has the fields of this leaf. */
+void order_begin(struct collection *hash, const struct page *small);
+/* These follow the change of the tree: a field was added, was removed, or has got a value that does not fit. */
+void order_add(struct collection *hash, const struct item *field);
+void order_remove(struct collection *hash, struct bytes field);
+void order_give_up(struct collection *hash);
+/* Returns all fields, oldest first, and NULL behind them. NULL: the hash has no order, or the work has ended. */
+struct item **order_fields(struct collection *hash);
 
 /* ---- paged_string.c ---- */
 

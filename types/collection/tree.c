@@ -102,6 +102,17 @@ static struct page *adopt(struct tree *tree, uint64_t part)
     return guessed;
 }
 
+/* In memory no page has the note, so it neither counts for a split nor moves with an item. */
+static void take_note(struct tree *tree, struct page *root)
+{
+    if (tree->ranked || root->height == 0 || root->rest.size == 0 || root->rest.at[0] == 0) return;
+    struct item *first = item_at(tree, root, 0);
+    if (!first->whole) work_fail(work_of(tree), ERR_CORRUPT);
+    tree->note = first->member;
+    tree->noted_part = root->part;
+    first->member = bytes_of("", 0);
+}
+
 /* NULL, here and below: there is none, or the work has ended. */
 static struct page *root_of(struct tree *tree)
 {
@@ -114,6 +125,7 @@ static struct page *root_of(struct tree *tree)
         /* after a split, a guess must not read this leaf again */
         if (tree->known != NULL && root->height == 0) (void)adopt(tree, root->part);
         set_root(tree, root);
+        take_note(tree, root);
         shift_counts(tree, root, 1);
     }
     if (tree->root != NULL) set_root(tree, tree->root);
@@ -809,6 +821,34 @@ void tree_defer(struct tree *tree, struct deferred change)
     tree->leaf = NULL;
 }
 
+/* ---- the note ---- */
+
+struct bytes tree_note(struct tree *tree)
+{
+    ASSERT(!tree->ranked);
+    (void)root_of(tree);
+    return tree->note;
+}
+
+void tree_set_note(struct tree *tree, struct bytes note)
+{
+    ASSERT(!tree->ranked && (tree->root != NULL || tree->root_part == 0));
+    tree->note = note;
+    tree->noted_part = 0;
+    if (tree->root != NULL && tree->root->height > 0) touch(tree, tree->root);
+}
+
+/* A leaf has no place for the note, and so gets a root above it. */
+static void put_note(struct tree *tree)
+{
+    if (tree->root->height == 0) {
+        if (!add_root(tree)) return;
+        item_at(tree, tree->root, 0)->count = tree->count;
+    }
+    if (tree->root->part != tree->noted_part) touch(tree, tree->root);
+    item_at(tree, tree->root, 0)->member = tree->note;
+}
+
 /* ---- writing ---- */
 
 /* NOLINTNEXTLINE(misc-no-recursion): as deep as the tree is high */
@@ -848,6 +888,7 @@ static void write_cut_off(struct tree *tree)
 void tree_write(struct tree *tree)
 {
     if (tree->deferred_count > 0) run_deferred(tree);
+    if (tree->note.size > 0 && tree->root != NULL) put_note(tree);
     if (work_of(tree)->err != OK) return;
     if (tree->root != NULL) write_branch(tree, tree->root, true, true);
     for (uint32_t i = 0; i < tree->known_count; i++) {

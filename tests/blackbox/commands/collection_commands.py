@@ -10,7 +10,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import KEEP_LEADER, Cluster, answered  # noqa: E402
-from lib import Node, RespError, check, eventually, in_time, labels, main, take_seed  # noqa: E402
+from lib import Node, RespError, check, eventually, in_time, labels, main, run, take_seed, temp_folder  # noqa: E402
 
 SEED = take_seed()
 
@@ -104,6 +104,39 @@ def test_fields_expire():
             check(client.cmd("HLEN", "h") == 1 and client.cmd("HRANDFIELD", "h", -2) == [b"m0"] * 2)
             client.must("HPEXPIRE", "h", 20, "FIELDS", 1, "m0")
             eventually(lambda: client.cmd("DBSIZE") == 2, what="the key goes with its last field, unasked")
+
+
+@labels("quick")
+def test_a_hash_keeps_the_order_of_up_to_512_short_fields():
+    fields = [b"%064d" % (i * 7919 % 1000) for i in range(512)]
+    pairs = [word for field in fields for word in (field, field[::-1])]
+
+    def in_order(client, key):
+        check(client.must("HGETALL", key) == pairs and client.must("HSCAN", key, 0) == [b"0", pairs], key)
+        check(client.must("HKEYS", key) == pairs[::2] and client.must("HVALS", key) == pairs[1::2], key)
+
+    with Node() as node, Node() as target:
+        client, dump = node.client(), os.path.join(temp_folder(), "dump.rdb")
+        client.must_all([("HSET", "h", field, "first") for field in fields])
+        client.must("HSET", "h", *pairs)
+        client.must("HEXPIRE", "h", 1000, "FIELDS", 1, fields[9])
+        client.must("HPEXPIRE", "h", 1, "FIELDS", 1, fields[1])
+        eventually(lambda: client.must("HLEN", "h") == 511)
+        client.must("HDEL", "h", fields[0])
+        client.must("HSET", "h", *pairs[:4])
+        pairs = pairs[4:] + pairs[:4]
+        client.must("COPY", "h", "copied")
+        client.must("RESTORE", "restored", 0, client.must("DUMP", "h"))
+        check(run("export", "--for", "valkey", "--out", dump, "--node", node.http_address).code == 0)
+        check(run("import", dump, "--node", target.http_address).code == 0)
+        in_order(target.client(), "h")
+        node.restart()
+        client = node.client()
+        for key in ("h", "copied", "restored"):
+            in_order(client, key)
+        client.must("HSET", "h", "one more", 1)
+        client.must("HSET", "copied", fields[5], "x" * 65)
+        check(len(scan(client, "HSCAN", "h")) > 1 and len(scan(client, "HSCAN", "copied")) > 1, "others come in pages")
 
 
 @labels("quick")

@@ -114,6 +114,30 @@ def test_a_setting_of_a_mixed_cluster_stays_on_its_node() -> None:
         check(other.must("CONFIG", "GET", "set-max-intset-entries")[1] == b"512")
 
 
+def test_it_reads_and_changes_a_hash_that_keeps_its_order() -> None:
+    program = released(PREVIOUS)
+    fields = [b"%064d" % (i * 7919 % 1000) for i in range(500)]
+    with Node() as node:
+        for key in ("read", "changed"):
+            node.client().must("HSET", key, *[word for field in fields[:300] for word in (field, 1)])
+        file = os.path.join(temp_folder(), "backup")
+        must(program, "backup", "--out", file, "--node", node.http_address)
+    with restored(program, file) as node:
+        client = node.client()
+        check(client.must("HKEYS", "read") == sorted(fields[:300]))
+        client.must("HDEL", "changed", *fields[:100])
+        client.must("HSET", "changed", *[word for field in fields[300:] for word in (field, 1)])
+        node.program = DURAMEN
+        node.restart()
+        client = node.client()
+        check(client.must("HKEYS", "read") == fields[:300])
+        found = client.must("HKEYS", "changed")
+        check(sorted(found) == sorted(fields[100:]))
+        client.must("HSET", "changed", fields[0], 1)
+        check(client.must("HKEYS", "changed") in (found + fields[:1], sorted(found + fields[:1])))
+        must(DURAMEN, "verify", back_up(node))
+
+
 def test_its_commands_operate_a_new_cluster() -> None:
     program = released(PREVIOUS)
     with Cluster(4, ranges=4) as cluster:
