@@ -95,6 +95,29 @@ Test(hints, a_search_reads_about_one_page_also_after_the_tree_has_grown)
     shelf_deinit(&shelf);
 }
 
+Test(hints, most_pops_read_no_inner_page_of_the_tree_by_member)
+{
+    enum { POPS = NAMES / 4 };
+    struct shelf shelf;
+    char at[NAME_MAX];
+    uint64_t reads = 0;
+    shelf_init(&shelf, TYPE_ZSET, 1);
+    shelf.hints = hints_new(64 << 10);
+    struct collection *zset = shelf_open(&shelf);
+    for (uint32_t i = 0; i < NAMES; i++) {
+        (void)collection_put(
+            zset, &(struct element){.member = name_of(at, 0, i * 1009 % NAMES), .score = i});
+    }
+    ASSERT(shelf_close(&shelf) == OK);
+    for (uint32_t i = 0; i < POPS; i++) {
+        collection_cut(shelf_open(&shelf), 0, 1);
+        reads += shelf.reads;
+        ASSERT(shelf_close(&shelf) == OK);
+    }
+    cr_expect_leq(reads, UINT64_C(5) * POPS); /* both trees have three levels */
+    shelf_deinit(&shelf);
+}
+
 /* Purging shrinks the tree of members to one leaf, while its count still includes those that were cut. */
 static void insert_by_predictions_into_the_root(uint32_t between)
 {

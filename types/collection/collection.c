@@ -574,16 +574,23 @@ bool collection_remove(struct collection *collection, struct bytes member)
     return !expired && work_of(collection)->err == OK;
 }
 
-/* Removes the member that has this position in BY_RANK. */
-static void remove_at(struct collection *collection, uint64_t position)
+/* Removes the members of a range of BY_RANK from BY_MEMBER, as many as the steps allow. The others become stale. */
+static void remove_members(struct collection *zset, uint64_t first, uint64_t count)
 {
-    struct tree *tree = &collection->trees[BY_RANK];
-    uint64_t before = tree->count;
-    tree_seek_position(tree, position);
-    struct item *item = tree_next(tree);
-    if (item != NULL && parts_read_member(&collection->parts, item))
-        (void)collection_remove(collection, item->member);
-    if (tree->count == before) work_fail(work_of(collection), ERR_CORRUPT);
+    struct tree *ranks = &zset->trees[BY_RANK];
+    struct work *work = work_of(zset);
+    uint64_t most = zset->parts.store->cut_steps;
+    tree_seek_position(ranks, first);
+    for (; count > 0 && (most == 0 || work->steps + count * STEPS_TO_WRITE <= most); count--) {
+        struct item *ranked = tree_next(ranks);
+        bool is_read = ranked != NULL && parts_read_member(&zset->parts, ranked);
+        const struct item *item = is_read ? seek_member(zset, ranked->member) : NULL;
+        if (item == NULL || item->number != ranked->number) {
+            work_fail(work, ERR_CORRUPT);
+            return;
+        }
+        tree_remove(&zset->trees[BY_MEMBER]);
+    }
 }
 
 void collection_cut(struct collection *collection, uint64_t first, uint64_t count)
@@ -593,16 +600,10 @@ void collection_cut(struct collection *collection, uint64_t first, uint64_t coun
     ASSERT(is_ranked(collection) && first <= tree->count && count <= tree->count - first);
     if (count == tree->count) {
         collection_clear(collection);
-    } else if (collection->type == TYPE_LIST || !collection->parts.large) {
-        tree_cut(tree, first, count);
     } else {
-        const struct work *work = work_of(collection);
-        uint64_t most = collection->parts.store->cut_steps;
-        for (; count > 0 && work->err == OK; count--) {
-            if (most != 0 && work->steps + count * STEPS_TO_WRITE > most) break;
-            remove_at(collection, first);
-        }
-        if (count > 0 && work->err == OK) tree_cut(tree, first, count);
+        if (collection->type == TYPE_ZSET && collection->parts.large)
+            remove_members(collection, first, count);
+        tree_cut(tree, first, count);
     }
     collection->changed = true;
 }

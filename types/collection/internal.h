@@ -284,6 +284,13 @@ void tree_cut(struct tree *tree, uint64_t first, uint64_t count);
  * search looks at. tree_note() invalidates the cursor, and must come before tree_set_note(), whose bytes must last. */
 struct bytes tree_note(struct tree *tree);
 void tree_set_note(struct tree *tree, struct bytes note);
+/* Between stored and true counts: `sign` is 1 for a page that was read, -1 for one to be written. */
+void tree_shift_counts(const struct tree *tree, struct page *page, int64_t sign);
+/* Brings the deferred changes and the note into the pages. */
+void tree_finish(struct tree *tree);
+
+/* ---- tree_write.c ---- */
+
 /* Writes the pages that have changed. */
 void tree_write(struct tree *tree);
 

@@ -198,6 +198,7 @@ void order_add(struct collection *hash, const struct item *field)
 void order_remove(struct collection *hash, struct bytes field)
 {
     struct tree *tree = &hash->trees[BY_MEMBER];
+    if (tree->count >= ORDER_FIELDS_MAX) return;
     struct bytes note = note_of(hash);
     uint8_t *room = note.size > 0 ? room_with(hash, note) : NULL;
     size_t at = room != NULL ? find_tag(room, note.size, tag_of(room, field)) : 0;

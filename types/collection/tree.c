@@ -7,7 +7,7 @@
  * Exact counts would have each insertion write all pages above its leaf. Two things spare most of that:
  *
  * - In a tree that is not ranked the counts only serve tree_seek_random(). They are brought up to date when a leaf has
- *   more than twice, or less than half, of what is said of it.
+ *   more than twice of what is said of it, or is found with less than half.
  * - Queues change at their ends. What happens in the first and the last leaf is added up in the header (`shifts`), and
  *   to the counts on the way there as their pages are read. Pages in memory always have true counts. Before the shape
  *   of the tree changes, settle() has these pages written as they are.
@@ -70,8 +70,7 @@ bool tree_decode_small(struct tree *tree, struct bytes leaf)
     return tree->root != NULL && tree->root->height == 0;
 }
 
-/* Between stored and true counts: `sign` is 1 for a page that was read, -1 for one to be written. */
-static void shift_counts(const struct tree *tree, struct page *page, int64_t sign)
+void tree_shift_counts(const struct tree *tree, struct page *page, int64_t sign)
 {
     if (page->height == 0) return;
     if (page->first && tree->shifts[FRONT] != 0)
@@ -126,7 +125,7 @@ static struct page *root_of(struct tree *tree)
         if (tree->known != NULL && root->height == 0) (void)adopt(tree, root->part);
         set_root(tree, root);
         take_note(tree, root);
-        shift_counts(tree, root, 1);
+        tree_shift_counts(tree, root, 1);
     }
     if (tree->root != NULL) set_root(tree, tree->root);
     return tree->root;
@@ -148,7 +147,7 @@ static struct page *child_at(struct tree *tree, struct page *page, uint32_t inde
     child->parent = page;
     child->first = page->first && index == 0;
     child->last = page->last && index + 1 == page->count;
-    if (reads) shift_counts(tree, child, 1);
+    if (reads) tree_shift_counts(tree, child, 1);
     return child;
 }
 
@@ -700,9 +699,18 @@ static void remove_items(struct tree *tree, uint32_t count)
     }
 }
 
+/* The cursor's leaf was guessed, and can lose an item without its parent. A count there that is too high only makes
+ * tree_seek_random() draw again, so it is looked at with every fourth item. */
+static bool spares_one(struct tree *tree)
+{
+    struct page *leaf = tree->leaf;
+    return work_of(tree)->err == OK && is_guessed(tree, leaf) && leaf->count % 4 != 1 &&
+        page_weight(leaf) > bytes_max(tree, leaf) / 3;
+}
+
 void tree_remove(struct tree *tree)
 {
-    if (attach(tree)) remove_items(tree, 1);
+    if (spares_one(tree) || attach(tree)) remove_items(tree, 1);
 }
 
 /* Takes a branch on the cursor's way out of the tree. */
@@ -849,51 +857,8 @@ static void put_note(struct tree *tree)
     item_at(tree, tree->root, 0)->member = tree->note;
 }
 
-/* ---- writing ---- */
-
-/* NOLINTNEXTLINE(misc-no-recursion): as deep as the tree is high */
-static void write_branch(struct tree *tree, struct page *page, bool first, bool last)
-{
-    for (uint32_t i = page->intact; page->height > 0 && i < page->located; i++) {
-        if (page_has_decoded(page, i) && page->items[i].child != NULL)
-            write_branch(tree, page->items[i].child, first && i == 0, last && i + 1 == page->count);
-    }
-    if (!page->dirty) return;
-    page->first = first;
-    page->last = last;
-    shift_counts(tree, page, -1);
-    parts_write_page(tree->parts, page);
-}
-
-/* What was cut off is written too: the sweep finds strings and pages only through the pages that name them. */
-static void write_cut_off(struct tree *tree)
-{
-    struct parts *parts = tree->parts;
-    size_t size = 0;
-    for (const struct page *page = tree->cut_off; page != NULL; page = page->next)
-        size += sizeof(uint64_t);
-    uint8_t key[PART_KEY_SIZE], *chore = work_take(parts->work, size), *at = chore;
-    if (chore == NULL) return;
-    for (struct page *page = tree->cut_off; page != NULL; page = page->next) {
-        write_branch(tree, page, false, false);
-        store_u64(at, page->part);
-        at += sizeof(uint64_t);
-    }
-    if (parts->work->err == OK &&
-        !parts->store->sweep_later(
-            parts->store, parts_key(parts, tree->cut_off->part, key), bytes_of(chore, size)))
-        work_fail(parts->work, ERR_AGAIN);
-}
-
-void tree_write(struct tree *tree)
+void tree_finish(struct tree *tree)
 {
     if (tree->deferred_count > 0) run_deferred(tree);
     if (tree->note.size > 0 && tree->root != NULL) put_note(tree);
-    if (work_of(tree)->err != OK) return;
-    if (tree->root != NULL) write_branch(tree, tree->root, true, true);
-    for (uint32_t i = 0; i < tree->known_count; i++) {
-        if (tree->known[i].guessed != NULL)
-            write_branch(tree, tree->known[i].guessed, false, false);
-    }
-    if (tree->cut_off != NULL) write_cut_off(tree);
 }
