@@ -265,7 +265,7 @@ const struct command commands_field_expiry[] = {
         .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE},
     {"hgetdel", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY | COMMAND_REMOVES,
         ONE_KEY(READ_DELETE), run_hgetdel, "key FIELDS count field...", "8.0.0", EACH,
-        "Get the values of fields and delete them"},
+        "Get the values of fields and delete them", .kind = KIND_EDIT},
     {"hgetex", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ_WRITE), run_hgetex,
         "key [EX seconds|PX ms|EXAT time|PXAT time-ms|PERSIST] FIELDS count field...", "8.0.0",
         EACH, "Get the values of fields and optionally set their expiration"},

@@ -20,6 +20,7 @@ struct opened {
     struct value old; /* as in call_rewrite() */
     int64_t expires_ms; /* of the key */
     bool replaces; /* the key loses what it has, even if nothing takes its place */
+    bool is_new; /* the key was absent */
     bool had_expiries; /* of fields, when a write opened it */
     bool moved; /* its value is stored already, under a new name */
     struct opened *next;
@@ -96,6 +97,7 @@ static struct opened *open_value(struct call *call, struct bytes key, const stru
     *opened = (struct opened){
         .parts = part_store_of(call->host, call->view, call_range_of(call, key), call->bucket, key),
         .expires_ms = value->expires_ms,
+        .is_new = value->bytes.size == 0,
     };
     opened->parts.waiter = call;
     leaf_hints_attach(&opened->parts);
@@ -353,14 +355,16 @@ bool call_has_failed(const struct call *call)
         (call->collections != NULL && work_error(call->collections->work) != OK);
 }
 
-bool call_may_stay_open(const struct call *call)
+bool call_may_stay_open(const struct call *call, const struct command *next)
 {
     const struct call_collections *all = call->collections;
     /* one that has become empty loses its key, and with it the expiry */
     if (all == NULL || all->first == NULL || !collection_exists(all->first->collection))
         return false;
-    /* a changefeed gets each write of a string that it has the values of */
     const struct opened *opened = all->first;
+    /* WATCH and changefeeds would miss a key that comes and goes within one transaction */
+    if (opened->is_new && next != call->command) return false;
+    /* a changefeed gets each write of a string that it has the values of */
     return collection_type(opened->collection) != TYPE_STRING ||
         !collection_is_changed(opened->collection) ||
         paged_string_size(opened->collection) > VALUE_SIZE_MAX ||

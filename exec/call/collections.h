@@ -63,7 +63,7 @@ void call_store_build(struct call *call, struct bytes key, const struct collecti
 /* Returns whether the call has replied with an error, or its work has one that call_close_collections() will report. */
 bool call_has_failed(const struct call *call);
 /* Returns whether the next command of a series may go on with the open collection. */
-bool call_may_stay_open(const struct call *call);
+bool call_may_stay_open(const struct call *call, const struct command *next);
 /* Stores and closes all open collections; the reply begins at `before`. call_run() calls this, and so may a command
  * that runs other commands. */
 void call_close_collections(struct call *call, size_t before);

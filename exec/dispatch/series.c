@@ -4,9 +4,9 @@
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
 
-/* The commands of a series differ only in their elements, so the plan of the first holds for all. Their replies wait in
- * a buffer until the transaction is committed. If one fails, the transaction is dropped and those before it run again;
- * the one that failed later runs alone, and gets its error, or waits for the disk, in the usual way. */
+/* The plan of a series' first command holds for all: see may_follow(). Their replies wait in a buffer until the
+ * transaction is committed. If one fails, the transaction is dropped and those before it run again; the one that failed
+ * later runs alone, and gets its error, or waits for the disk, in the usual way. */
 
 enum {
     SERIES_BYTES = 64 << 10, /* of its arguments; and of replies, after which it ends */
@@ -19,6 +19,7 @@ struct series {
     enum node_view view;
     uint64_t start_ns;
     struct buffer replies;
+    const struct command *commands[RESP_QUEUE_MAX];
     size_t ends[RESP_QUEUE_MAX]; /* of each command's reply */
     uint64_t ended_ns[RESP_QUEUE_MAX];
 };
@@ -34,48 +35,71 @@ static bool is_unobserved(const struct call *call)
         !node_key_is_awaited(call->node, call->bucket, call->argv[1]);
 }
 
-static uint32_t count_repeats(const struct call *first, const struct resp_queue *queue)
+static void set_command(struct call *call, const struct series *series, uint32_t index)
 {
-    size_t bytes = first->size;
-    uint32_t next = queue->next + 1;
-    for (; next < queue->end; next++) {
-        const struct resp_command *command = &queue->commands[next];
-        if (command->result != RESP_COMMAND || command->argc < 2) break;
-        const struct bytes *argv = resp_queue_argv(queue, command);
-        bytes += command->size;
-        if (!bytes_equal(argv[1], first->argv[1]) || bytes > SERIES_BYTES ||
-            command_resolve(command->argc, argv, NULL) != first->command)
-            break;
-    }
-    return next - queue->next;
-}
-
-static void set_arguments(struct call *call, const struct resp_queue *queue, uint32_t index)
-{
+    const struct resp_queue *queue = series->queue;
     const struct resp_command *command = &queue->commands[queue->next + index];
+    call->command = series->commands[index];
     call->argc = command->argc;
     call->argv = resp_queue_argv(queue, command);
     call->size = command->size;
+}
+
+/* For a command with the key of the first, but another name. Commands of one group open the same type. The dispatcher
+ * would tell them apart only by a module's hooks, by permissions, and because a full disk still takes removals. */
+static bool may_follow(const struct call *first, const struct series *series, uint32_t index)
+{
+    const struct command *next = series->commands[index];
+    if (next == NULL || next->kind != first->command->kind || next->hooks != NULL ||
+        strcmp(next->group, first->command->group) != 0)
+        return false;
+    struct call call = *first;
+    set_command(&call, series, index);
+    return (call.client->user == NULL ||
+               exec_hooks.check_permission(&call, false).action == PLAN_PASS) &&
+        command_admit(call.node, next, call.size) == OK;
+}
+
+static uint32_t find_commands(const struct call *first, struct series *series)
+{
+    const struct resp_queue *queue = series->queue;
+    size_t bytes = first->size;
+    uint32_t count = 1;
+    series->commands[0] = first->command;
+    for (; queue->next + count < queue->end; count++) {
+        const struct resp_command *command = &queue->commands[queue->next + count];
+        if (command->result != RESP_COMMAND || command->argc < 2) break;
+        const struct bytes *argv = resp_queue_argv(queue, command);
+        bytes += command->size;
+        if (!bytes_equal(argv[1], first->argv[1]) || bytes > SERIES_BYTES) break;
+        series->commands[count] = command_resolve(command->argc, argv, NULL);
+        if (series->commands[count] != first->command && !may_follow(first, series, count)) break;
+    }
+    return count;
 }
 
 /* Runs the commands, and lowers the count to those that have succeeded. False: their replies and their transaction
  * must be dropped. */
 static bool run_all(struct call call, struct series *series)
 {
+    const struct command *writer = call.command; /* one that stores, if any does */
     uint32_t done = 0;
     bool failed = false;
     call.view = series->view;
     call.answer.out = &series->replies;
     call.in_series = true;
     do {
-        set_arguments(&call, series->queue, done);
+        set_command(&call, series, done);
+        if (command_has(writer, COMMAND_REMOVES)) writer = call.command;
         call.command->run(&call);
         failed = call_has_failed(&call) || call_too_long(&call, 0);
         series->ends[done] = answer_size(&call.answer);
         series->ended_ns[done] = op_clock_ns(call.host);
         done += !failed;
     } while (!failed && done < series->count && answer_size(&call.answer) < SERIES_BYTES &&
-        series->ended_ns[done - 1] - series->start_ns < SERIES_NS && call_may_stay_open(&call));
+        series->ended_ns[done - 1] - series->start_ns < SERIES_NS &&
+        call_may_stay_open(&call, series->commands[done]));
+    call.command = writer;
     if (failed) call.answer.error = ANSWER_FAILED; /* so nothing is stored */
     call_close_collections(&call, 0);
     bool stored = call.answer.error == ANSWER_SOUND && !call.abort && !series->replies.failed;
@@ -92,7 +116,8 @@ static void answer_all(struct call call, struct series *series, ticket_t ticket)
     if (host->lap_ns != 0) host->lap_ns = end_ns;
     for (uint32_t i = 0; i < series->count && !call.client->closing; i++) {
         size_t before = answer_size(&call.answer), begin = i == 0 ? 0 : series->ends[i - 1];
-        set_arguments(&call, series->queue, i);
+        set_command(&call, series, i);
+        call.client->last_command = call.command;
         answer_again(&call.answer, bytes_of(series->replies.at + begin, series->ends[i] - begin));
         call_count(&call, before, series->ended_ns[i] - start_ns);
         start_ns = series->ended_ns[i];
@@ -102,7 +127,8 @@ static void answer_all(struct call call, struct series *series, ticket_t ticket)
 
 uint32_t series_run(const struct call *first, const struct resp_queue *queue)
 {
-    struct series series = {.queue = queue, .count = count_repeats(first, queue)};
+    struct series series = {.queue = queue};
+    series.count = find_commands(first, &series);
     if (series.count < 2 || !call_has(first, MODE_PAGES) || !is_unobserved(first)) return 0;
     series.start_ns = op_clock_ns(first->host);
     bool writes = first->command->kind == KIND_EDIT, stored = false;

@@ -4,7 +4,7 @@
 #include "exec/call/call.h"
 #include "resp/resp_queue.h"
 
-/* A *series* is a part of a pipeline that repeats one KIND_EDIT command on one key, such as 16 times LPUSH q. It runs
+/* A *series* is a part of a pipeline with KIND_EDIT commands on one key, such as 8 times LPUSH q and LTRIM q. It runs
  * as one transaction on a collection that stays open, so each page is read, logged and applied once
  * (docs/decisions/0082-a-series-shares-one-transaction.md). A series of KIND_LOOKUP only opens its collection once. */
 

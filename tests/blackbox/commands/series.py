@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A pipeline that repeats one command on one collection shares a transaction, and no client can tell."""
+"""A pipeline of commands on one collection shares a transaction, and no client can tell."""
 
 import json
 import os
@@ -35,6 +35,15 @@ def draws(chance: random.Random) -> list[Callable[[], Command]]:
         lambda: ("RPUSH", mostly("list", "hash"), member()),
         lambda: ("RPOP", "list"),
         lambda: ("LPOP", "list", mostly(1, "x", 0, 70)),
+        lambda: (chance.choice(("LPUSHX", "RPUSHX")), "list", member()),
+        lambda: ("LSET", "list", chance.randrange(-30, 30), member()),
+        lambda: ("LTRIM", "list", mostly(1, 200, 9999), mostly(-1, 300)),
+        lambda: ("HINCRBYFLOAT", "hash", member(), 0.5),
+        lambda: ("HGETDEL", "hash", "FIELDS", 1, member()),
+        lambda: ("ZREMRANGEBYRANK", "zset", 5, mostly(5, 40)),
+        lambda: ("ZREMRANGEBYSCORE", "zset", *[chance.randrange(400)] * 2),
+        lambda: (mostly("XDEL", "XACK"), "stream", chance.randrange(1, 1500)),
+        lambda: ("XDELEX", "stream", "IDS", 1, chance.randrange(1, 1500)),
         lambda: ("HSET", "hash", member(), chance.randrange(9), *[b"odd"][:chance.random() < 0.04]),
         lambda: ("HINCRBY", "hash", member(), mostly(1, (1 << 63) - 1)),
         lambda: ("HSETNX", "hash", member(), member()),
@@ -72,9 +81,13 @@ def test_a_series_answers_and_stores_what_single_commands_do() -> None:
     with Node(args=["--http", "off"]) as node:
         together, single = node.client(), node.client()
         single.must("SELECT", 1)
-        for _ in range(800):
+        for client in (together, single):
+            client.must("HSET", "hash", "keeps its type", 1)
+        for _ in range(1200):
             draw = chance.choice(kinds)
-            commands = [draw() for _ in range(chance.randrange(2, 40))]
+            key = draw()[1]
+            mixed = [draw] + [other for other in kinds if other()[1] == key and chance.random() < 0.2]
+            commands = [chance.choice(mixed)() for _ in range(chance.randrange(2, 40))]
             apart = single.pipeline([each for command in commands for each in (command, ("PING",))])[::2]
             check(together.pipeline(commands) == apart, "the replies differ", commands)
         expected = contents(single, 1)
@@ -95,6 +108,26 @@ def test_a_series_is_one_entry_and_each_command_is_counted_once() -> None:
             check(replies[:3] + replies[4:] == [1, 2, 3, 4, 5] and isinstance(replies[3], RespError), replies)
         stats = client.must("INFO", "commandstats")
         check(b"cmdstat_rpush:calls=1600," in stats and b"cmdstat_hincrby:calls=300," in stats, stats)
+
+
+def test_different_commands_share_a_series_only_where_nobody_can_tell() -> None:
+    with Node() as node:
+        client, watcher = node.client(), node.client()
+        client.must("ZADD", "queue", 0, "first")
+        before = entries(node)
+        client.must_all([each for i in range(800) for each in (("ZADD", "queue", i, i), ("ZPOPMIN", "queue"))])
+        check(entries(node) - before < 800, "each command has an entry of its own")
+        stats = client.must("INFO", "commandstats")
+        check(b"cmdstat_zadd:calls=801," in stats and b"cmdstat_zpopmin:calls=800," in stats, stats)
+        replies = client.pipeline([("ZADD", "queue", 1, "a"), ("LPUSH", "queue", "b"), ("ZCARD", "queue")])
+        check(isinstance(replies[1], RespError) and replies[::2] == [1, 2], replies)
+        watcher.must("WATCH", "brief")
+        client.must_all([("SADD", "brief", 1), ("SREM", "brief", 1)])
+        check(watcher.pipeline([("MULTI",), ("EXEC",)])[-1] is None, "WATCH has missed a key that came and went")
+        client.must("ACL", "SETUSER", "producer", "on", ">secret", "~*", "+zadd")
+        client.must("AUTH", "producer", "secret")
+        replies = client.pipeline([("ZADD", "queue", 1, "b"), ("ZPOPMIN", "queue")])
+        check(replies[0] == 1 and isinstance(replies[1], RespError), replies)
 
 
 def test_a_series_of_reads_sees_its_clients_writes_and_counts_each_lookup() -> None:
