@@ -235,6 +235,8 @@ struct tree {
     int64_t shifts[2]; /* what the stored counts on the way to the first and the last leaf lack */
     struct page *root; /* NULL: not read yet, or empty */
     struct page *leaf; /* the cursor is at its `index`; NULL: nowhere */
+    struct page
+        *appended; /* the last leaf, if the cursor's last use has added an item to its end */
     struct known_leaf *known; /* space for KNOWN_MAX, from the first guess of tree_find() on */
     uint32_t known_count;
     /* If the cursor's leaf was guessed: a member that belongs to it, and its probable parent. */

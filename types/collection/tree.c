@@ -116,7 +116,7 @@ static void take_note(struct tree *tree, struct page *root)
 static struct page *root_of(struct tree *tree)
 {
     if (tree->deferred_count > 0) run_deferred(tree);
-    tree->leaf = NULL;
+    tree->leaf = tree->appended = NULL;
     if (work_of(tree)->err != OK) return NULL;
     if (tree->root == NULL && tree->root_part != 0) {
         struct page *root = parts_read_page(tree->parts, tree->root_part);
@@ -213,8 +213,27 @@ static bool seek_in_leaf(struct tree *tree, struct page *page, double number, st
     return search(tree, page, 0, number, member) && work_of(tree)->err == OK;
 }
 
+/* Items that arrive in order need no descent: the way to the last leaf is still as the one before has left it. */
+static bool may_append(const struct tree *tree)
+{
+    return tree->appended != NULL && tree->deferred_count == 0 && work_of(tree)->err == OK;
+}
+
+static void seek_end(struct tree *tree)
+{
+    ASSERT(tree->appended->last && tree->appended->dirty);
+    tree->leaf = tree->appended;
+    tree->leaf->index = tree->leaf->count;
+    tree->appended = NULL;
+}
+
 bool tree_seek(struct tree *tree, double number, struct bytes member)
 {
+    struct page *last = may_append(tree) ? tree->appended : NULL;
+    if (last != NULL && compare(tree, item_at(tree, last, last->count - 1), number, member) < 0) {
+        seek_end(tree);
+        return false;
+    }
     struct page *page = root_of(tree);
     for (; page != NULL && page->height > 0; page = descend(tree, page)) {
         if (!search(tree, page, 1, number, member)) page->index--;
@@ -346,6 +365,10 @@ void tree_seek_position(struct tree *tree, uint64_t position)
 {
     ASSERT(position <= tree->count && (tree->ranked || position == 0));
     bool behind = position == tree->count;
+    if (behind && may_append(tree)) {
+        seek_end(tree);
+        return;
+    }
     struct page *leaf = leaf_with(tree, &position);
     if (leaf == NULL) return;
     if (behind ? position != leaf->count : position >= leaf->count) {
@@ -560,9 +583,10 @@ static void grown(struct tree *tree, int64_t more)
     bool splits = tree->parts->large && is_overfull(tree, page);
     touch(tree, page);
     if (splits && !attach(tree)) return;
-    tree->leaf = NULL;
+    tree->leaf = tree->appended = NULL;
     tree->count += (uint64_t)more;
     if (!splits) {
+        if (more > 0 && page->last && page->index + 1 == page->count) tree->appended = page;
         note_count(tree, page, more);
         return;
     }
@@ -683,7 +707,7 @@ static void shrink(struct tree *tree, struct page *page)
 static void remove_items(struct tree *tree, uint32_t count)
 {
     struct page *leaf = tree->leaf;
-    tree->leaf = NULL;
+    tree->leaf = tree->appended = NULL;
     for (uint32_t i = leaf->index; i < leaf->index + count; i++) {
         const struct item *item = item_at(tree, leaf, i);
         parts_drop(tree->parts, item->member_part, item->member.size);

@@ -1,3 +1,4 @@
+#include "base/decimal.h"
 #include "base/progress.h"
 #include "types/rdb/rdb_internal.h"
 
@@ -74,11 +75,7 @@ static struct bytes read_compressed(struct reader *reader, struct work *work)
 
 void rdb_string_of(int64_t number, struct rdb_string *string_out)
 {
-    char *end = string_out->digits + sizeof string_out->digits;
-    char *at = decimal_before(end, number < 0 ? 0 - (uint64_t)number : (uint64_t)number);
-    if (number < 0) *--at = '-';
-    size_t size = (size_t)(end - at);
-    string_out->bytes = bytes_of(memmove(string_out->digits, at, size), size);
+    string_out->bytes = bytes_of(string_out->digits, decimal_signed(number, string_out->digits));
 }
 
 void reader_string(struct reader *reader, struct work *work, struct rdb_string *string_out)
