@@ -63,6 +63,7 @@ static void change_list(struct shelf *shelf, struct list_model *model, bool grow
     uint32_t where = below(shelf, 3), what = below(shelf, 100), name = below(shelf, NAMES);
     uint32_t place = where == 0 ? 0 : where == 1 ? model->count : below(shelf, model->count + 1);
     struct bytes value = name_of(&text, name, model->long_every);
+    if (what % 8 == 0) expect_list(shelf->collection, model, name % (model->count + 1), 1, false);
     if (what < (grows ? 80 : 20) && model->count < sizeof model->at / sizeof *model->at) {
         collection_insert(shelf->collection, place, value);
         memmove(model->at + place + 1, model->at + place, (model->count++ - place) * sizeof name);

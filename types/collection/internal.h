@@ -247,7 +247,6 @@ struct tree {
     uint64_t searched; /* part of the leaf that a key was last searched in */
     struct item *lent; /* holds the leaf that was read last, which is recycled for the next */
     struct bytes note; /* see tree_note(); valid once the root is read */
-    uint64_t noted_part; /* the stored page that has the note as it is now; 0: none */
     struct page *cut_off; /* roots of what tree_cut() has left to be swept */
 };
 
@@ -283,7 +282,8 @@ void tree_defer(struct tree *tree, struct deferred change);
 /* Removes items of a ranked tree, without reading whole branches. */
 void tree_cut(struct tree *tree, uint64_t first, uint64_t count);
 /* A tree that is not ranked may have a *note*: some bytes that its root stores as the key of the first child, which no
- * search looks at. tree_note() invalidates the cursor, and must come before tree_set_note(), whose bytes must last. */
+ * search looks at. tree_note() invalidates the cursor, and must come before tree_set_note(), whose bytes must last.
+ * A removal may make another page the root, and so must be followed by tree_set_note(), or the note may be lost. */
 struct bytes tree_note(struct tree *tree);
 void tree_set_note(struct tree *tree, struct bytes note);
 /* Between stored and true counts: `sign` is 1 for a page that was read, -1 for one to be written. */

@@ -108,7 +108,6 @@ static void take_note(struct tree *tree, struct page *root)
     struct item *first = item_at(tree, root, 0);
     if (!first->whole) work_fail(work_of(tree), ERR_CORRUPT);
     tree->note = first->member;
-    tree->noted_part = root->part;
     first->member = bytes_of("", 0);
 }
 
@@ -866,7 +865,6 @@ void tree_set_note(struct tree *tree, struct bytes note)
 {
     ASSERT(!tree->ranked && (tree->root != NULL || tree->root_part == 0));
     tree->note = note;
-    tree->noted_part = 0;
     if (tree->root != NULL && tree->root->height > 0) touch(tree, tree->root);
 }
 
@@ -877,7 +875,6 @@ static void put_note(struct tree *tree)
         if (!add_root(tree)) return;
         item_at(tree, tree->root, 0)->count = tree->count;
     }
-    if (tree->root->part != tree->noted_part) touch(tree, tree->root);
     item_at(tree, tree->root, 0)->member = tree->note;
 }
 

@@ -220,6 +220,16 @@ def test_too_much_is_refused_and_changes_nothing():
         check(client.pipeline([("SCARD", "s"), ("HLEN", "h"), ("LRANGE", "l", 0, -1)]) == [2, 2, [b"a"]])
 
 
+@labels("long")
+def test_the_order_of_a_hash_outlives_its_leader():
+    fields = [b"%d" % (i * 7919 % 1000) for i in range(512)]
+    with Cluster(3, ranges=1) as cluster:
+        cluster.client().must_all([("HSET", "h", field, 1) for field in fields])
+        cluster.leader_of("h").kill9()
+        for node in cluster.running():
+            check(answered(node.client(), "HKEYS", "h") == fields)
+
+
 def transact(client, commands):
     return client.pipeline([("MULTI",), *commands, ("EXEC",)])[-1]
 
