@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/prng.h"
-#include "sim/sim_map.h"
+#include "sim/sim_kv_internal.h"
 #include "storage/compression.h"
 #include "storage/expiry_journal.h"
 
@@ -15,13 +15,6 @@
  * snapshot is one reference to a root, and a transaction is a root of its own that replaces the store's at commit. */
 
 enum {
-    FRONT = 4,
-    SPACE_META = 0x10000, /* below: the ranges */
-    SPACE_EXPIRY,
-    SPACE_COUNTS,
-    KEY_MAX = KEY_SIZE_MAX_STORED,
-    EXPIRY_FRONT = 10,
-    NAME_MAX_BYTES = FRONT + EXPIRY_FRONT + KEY_MAX,
     SMALL_DISK_ROOM = 512 * 1024, /* never more ahead, so that it is used up within a run */
     CLEARED_DISK_ROOM = 8 << 20,
     DICTIONARY_SIZE = 128, /* so that a short run trains several */
@@ -83,51 +76,6 @@ struct sim_kv_world {
     struct store *stores;
 };
 #define WORLD_MAGIC UINT64_C(0x5d1a7e0c3b94f682)
-
-/* ---- names in the map */
-
-/* A key of the map: number of the database, then the key there. Written to `at`. */
-static struct bytes name_of(uint8_t at[NAME_MAX_BYTES], uint32_t space, struct bytes key)
-{
-    ASSERT(FRONT + key.size <= NAME_MAX_BYTES);
-    store_u16_be(at, (uint16_t)(space >> 16));
-    store_u16_be(at + 2, (uint16_t)space);
-    if (key.size > 0) memcpy(at + FRONT, key.at, key.size);
-    return bytes_of(at, FRONT + key.size);
-}
-
-static struct bytes user_key(const struct map_node *node)
-{
-    return bytes_of(node->data + FRONT, node->key_size - FRONT);
-}
-
-static uint32_t space_of(const struct map_node *node)
-{
-    return (uint32_t)load_u16_be(node->data) << 16 | load_u16_be(node->data + 2);
-}
-
-static void map_put(struct map_node **root, uint32_t space, struct bytes key, struct bytes value)
-{
-    uint8_t name_at[NAME_MAX_BYTES];
-    struct bytes name = name_of(name_at, space, key);
-    struct map_node *fresh = sim_map_node(name, value.size);
-    if (value.size > 0) memcpy(fresh->data + fresh->key_size, value.at, value.size);
-    *root = sim_map_insert(*root, fresh);
-}
-
-static const struct map_node *map_get(const struct map_node *root, uint32_t space, struct bytes key)
-{
-    uint8_t name_at[NAME_MAX_BYTES];
-    struct bytes name = name_of(name_at, space, key);
-    return sim_map_find(root, name);
-}
-
-static void map_del(struct map_node **root, uint32_t space, struct bytes key)
-{
-    uint8_t name_at[NAME_MAX_BYTES];
-    struct bytes name = name_of(name_at, space, key);
-    *root = sim_map_remove(*root, name);
-}
 
 /* ---- reading */
 

@@ -267,8 +267,9 @@ int lmdb_long_first(
 bool lmdb_has_long_keys(struct kv_write *write, uint16_t range);
 /* A bucket, or with no bytes the range, has lost its keys: removes the pieces that damage has left. */
 int lmdb_pieces_sweep(struct kv_write *write, uint16_t range, struct bytes bucket);
-/* In kv_lmdb_write.c: whether the pages are sound that LMDB is going to edit for this entry of a piece. */
-int lmdb_look_before_piece(struct kv_write *write, MDB_val entry, bool removes);
+/* In kv_lmdb_write.c: whether the pages are sound that LMDB is going to edit for this entry. */
+int lmdb_look_before_other(
+    struct kv_write *write, enum other other, struct bytes key, bool removes);
 
 static inline bool lmdb_is_long(struct bytes key_or_name)
 {
@@ -280,6 +281,12 @@ static inline struct bytes lmdb_name(struct bytes key, uint8_t at[KEY_NAME_MAX])
 {
     return lmdb_is_long(key) ? lmdb_long_name(key, at) : key;
 }
+
+/* In kv_lmdb_counts.c: notes keys that came or went in the bucket of `key`; forgets all counts of a range, those of
+ * this transaction included; stores what was noted. */
+int lmdb_count_change(struct kv_write *write, uint16_t range, struct bytes key, int64_t by);
+int lmdb_counts_drop(struct kv_write *write, uint16_t range);
+int lmdb_counts_write(struct kv_write *write);
 
 /* kv_ops of the same names, in kv_lmdb_write.c */
 enum err lmdb_write_begin(struct kv *kv, struct kv_write **write_out);

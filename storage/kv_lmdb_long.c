@@ -239,7 +239,7 @@ int lmdb_pieces_add(struct kv_write *write, const struct lmdb_path *path)
         MDB_val entry = entry_of(path, level, name);
         MDB_val stored = val_of(bytes_of(checksum, sizeof checksum));
         store_u32(checksum, checksum_of(entry));
-        code = lmdb_look_before_piece(write, entry, false);
+        code = lmdb_look_before_other(write, OTHER_PIECES, bytes_of_val(entry), false);
         if (code == MDB_SUCCESS)
             code = mdb_cursor_put(write->pieces, &entry, &stored, MDB_NOOVERWRITE);
         if (code == MDB_KEYEXIST) code = MDB_SUCCESS;
@@ -255,7 +255,7 @@ int lmdb_pieces_remove(struct kv_write *write, const struct lmdb_path *path)
     for (unsigned level = path->last; level >= 1 && !shared && code == MDB_SUCCESS; level--) {
         uint8_t name[PIECE_NAME_MAX];
         MDB_val entry = entry_of(path, level, name), found = entry, stored;
-        code = lmdb_look_before_piece(write, entry, true);
+        code = lmdb_look_before_other(write, OTHER_PIECES, bytes_of_val(entry), true);
         if (code == MDB_SUCCESS) code = lmdb_cursor_move(write->pieces, &found, &stored, MDB_SET);
         if (code == MDB_NOTFOUND) return MDB_SUCCESS;
         if (code == MDB_SUCCESS) code = mdb_cursor_del(write->pieces, 0);
@@ -302,7 +302,7 @@ int lmdb_pieces_sweep(struct kv_write *write, uint16_t range, struct bytes bucke
         MDB_val entry;
         int code = pieces_first(write, range, bucket, &entry);
         if (code == MDB_NOTFOUND) return MDB_SUCCESS;
-        if (code == MDB_SUCCESS) code = lmdb_look_before_piece(write, entry, true);
+        if (code == MDB_SUCCESS) code = lmdb_look_before_other(write, OTHER_PIECES, bytes_of_val(entry), true);
         if (code == MDB_SUCCESS) code = mdb_cursor_del(write->pieces, 0);
         if (code != MDB_SUCCESS) return code;
     }

@@ -90,15 +90,10 @@ static int look_before(struct kv_write *write, uint32_t database, struct lmdb_tr
     return MDB_CORRUPTED;
 }
 
-static int look_before_other(
+int lmdb_look_before_other(
     struct kv_write *write, enum other other, struct bytes key, bool removes)
 {
     return look_before(write, write->kv->range_count + other, &write->others[other], key, removes);
-}
-
-int lmdb_look_before_piece(struct kv_write *write, MDB_val entry, bool removes)
-{
-    return look_before_other(write, OTHER_PIECES, bytes_of_val(entry), removes);
 }
 
 /* A database as the transaction found it. Its record is written anew when it is changed. */
@@ -107,7 +102,7 @@ static int tree_load(struct kv_write *write, uint32_t database, struct lmdb_tree
     char text[16];
     lmdb_database_name(write->kv, database, text);
     MDB_val name = val_of(bytes_of_text(text)), record = {0};
-    int code = look_before_other(write, OTHER_MAIN, bytes_of_val(name), false);
+    int code = lmdb_look_before_other(write, OTHER_MAIN, bytes_of_val(name), false);
     if (code == MDB_SUCCESS) code = lmdb_entry_get(write->txn, write->kv->main, &name, &record);
     if (code != MDB_SUCCESS) return code == MDB_NOTFOUND ? MDB_CORRUPTED : code;
     lmdb_tree_named(bytes_of_val(record), tree_out);
@@ -125,7 +120,7 @@ static int meta_write(struct kv_write *write, const char *name, struct bytes val
 {
     MDB_val key = val_of(bytes_of_text(name));
     MDB_val stored = {.mv_size = META_FRONT + value.size};
-    int code = look_before_other(write, OTHER_META, bytes_of_val(key), false);
+    int code = lmdb_look_before_other(write, OTHER_META, bytes_of_val(key), false);
     if (code == MDB_SUCCESS)
         code = mdb_put(write->txn, write->kv->meta, &key, &stored, MDB_RESERVE);
     if (code != MDB_SUCCESS) return code;
@@ -337,29 +332,6 @@ static int sums_write(struct kv_write *write)
     return MDB_SUCCESS;
 }
 
-static int changes_add(struct kv_write *write, uint16_t range, uint16_t bucket, int64_t by)
-{
-    struct count_change *change = ARRAY_ADD(&write->changes);
-    if (change == NULL) return ENOMEM;
-    *change = (struct count_change){.range = range, .bucket = bucket, .by = by};
-    return MDB_SUCCESS;
-}
-
-static int count_change(struct kv_write *write, uint16_t range, struct bytes key, int64_t by)
-{
-    if (key.size < 2) return MDB_SUCCESS;
-    struct range_write *state = write->ranges[range];
-    uint16_t bucket = load_u16_be(key.at);
-    int code = MDB_SUCCESS;
-    if (state->keys != 0 && state->bucket != bucket) {
-        code = changes_add(write, range, state->bucket, state->keys);
-        state->keys = 0;
-    }
-    state->bucket = bucket;
-    state->keys += by;
-    return code;
-}
-
 /* `rest`: what a long key has behind its head, if it is added. */
 static int expiry_change(
     struct kv_write *write, struct kv_expiry expiry, struct bytes rest, bool add)
@@ -375,7 +347,7 @@ static int expiry_change(
         int code = mdb_cursor_open(write->txn, write->kv->expiry, &write->expiry);
         if (code != MDB_SUCCESS) return code;
     }
-    int code = look_before_other(write, OTHER_EXPIRY, bytes_of_val(entry), !add);
+    int code = lmdb_look_before_other(write, OTHER_EXPIRY, bytes_of_val(entry), !add);
     if (code != MDB_SUCCESS) return code;
     /* most new entries are the latest, and appending them leaves full pages */
     bool may_be_last = add && write->others[OTHER_EXPIRY].high.size == 0;
@@ -515,7 +487,7 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
         place = (MDB_val){.mv_size = kv_value_size(value)};
         code = mdb_cursor_put(state->cursor, &name, &place, MDB_RESERVE | MDB_CURRENT);
     } else if (code == MDB_SUCCESS) {
-        code = count_change(write, range, key, 1);
+        code = lmdb_count_change(write, range, key, 1);
     }
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
     kv_value_encode(place.mv_data, range, key, value);
@@ -575,7 +547,7 @@ static int remove_current(
     sum_remove(write->ranges[range], range, key, bytes_of_val(stored));
     int64_t old_ms = kv_value_expires(bytes_of_val(stored));
     code = expiry_move(write, range, key, bytes_of(NULL, 0), old_ms, 0);
-    if (code == MDB_SUCCESS) code = count_change(write, range, key, -1);
+    if (code == MDB_SUCCESS) code = lmdb_count_change(write, range, key, -1);
     return code == MDB_SUCCESS ? mdb_cursor_del(cursor, 0) : code;
 }
 
@@ -700,7 +672,7 @@ static int clear_whole(struct kv_write *write, uint16_t range, struct range_writ
     if (!bytes_have_prefix(bytes_of_val(last), bucket)) return MDB_SUCCESS;
     code = mdb_stat(write->txn, write->kv->ranges[range], &entries);
     if (code == MDB_SUCCESS)
-        code = count_change(write, range, bucket, -(int64_t)entries.ms_entries);
+        code = lmdb_count_change(write, range, bucket, -(int64_t)entries.ms_entries);
     if (code != MDB_SUCCESS) return code;
     *done_out = true;
     return drop_entries(write, range);
@@ -747,32 +719,6 @@ enum err lmdb_clear(
     return err;
 }
 
-/* Forgets all counts of a range, those of this transaction included. */
-static int counts_drop(struct kv_write *write, uint16_t range)
-{
-    struct range_write *state = write->ranges[range];
-    state->keys = state->expiring = 0;
-    size_t kept = 0;
-    for (size_t i = 0; i < write->changes.count; i++) {
-        if (write->changes.at[i].range != range) write->changes.at[kept++] = write->changes.at[i];
-    }
-    write->changes.count = kept;
-    MDB_cursor *cursor;
-    int code = mdb_cursor_open(write->txn, write->kv->counts, &cursor);
-    if (code != MDB_SUCCESS) return code;
-    uint8_t front[COUNT_NAME];
-    MDB_val name = lmdb_count_name(front, range, NULL), stored;
-    struct bytes prefix = bytes_of(front, 2);
-    code = lmdb_cursor_move(cursor, &name, &stored, MDB_SET_RANGE);
-    while (code == MDB_SUCCESS && bytes_have_prefix(bytes_of_val(name), prefix)) {
-        code = look_before_other(write, OTHER_COUNTS, bytes_of_val(name), true);
-        if (code == MDB_SUCCESS) code = mdb_cursor_del(cursor, 0);
-        if (code == MDB_SUCCESS) code = cursor_next(cursor, &name, &stored);
-    }
-    mdb_cursor_close(cursor);
-    return code == MDB_NOTFOUND ? MDB_SUCCESS : code;
-}
-
 static enum err reset_range(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out)
 {
     struct range_write *state;
@@ -792,7 +738,7 @@ static enum err reset_range(struct kv_write *write, uint16_t range, uint32_t lim
     }
     if (code == MDB_NOTFOUND) code = lmdb_pieces_sweep(write, range, bytes_of(NULL, 0));
     if (code == MDB_SUCCESS) code = drop_entries(write, range);
-    if (code == MDB_SUCCESS) code = counts_drop(write, range);
+    if (code == MDB_SUCCESS) code = lmdb_counts_drop(write, range);
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
     *done_out = true;
     return OK;
@@ -824,48 +770,10 @@ enum err lmdb_meta_del(struct kv_write *write, const char *name)
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
     MDB_val key = val_of(bytes_of_text(name));
-    int code = look_before_other(write, OTHER_META, bytes_of_val(key), true);
+    int code = lmdb_look_before_other(write, OTHER_META, bytes_of_val(key), true);
     if (code == MDB_SUCCESS) code = mdb_del(write->txn, write->kv->meta, &key, NULL);
     fault_guard_end(&guard);
     return code == MDB_SUCCESS || code == MDB_NOTFOUND ? OK : write_fail(write, code, false);
-}
-
-static int count_store(
-    struct kv_write *write, uint16_t range, const uint16_t *bucket, int64_t delta)
-{
-    uint64_t count;
-    if (delta == 0) return MDB_SUCCESS;
-    int code = lmdb_count_get(write->txn, write->kv, range, bucket, &count);
-    if (code != MDB_SUCCESS) return code;
-    if (delta < 0 && count < (uint64_t)-delta) return MDB_CORRUPTED;
-    count += (uint64_t)delta;
-    uint8_t name[COUNT_NAME], stored[8];
-    store_u64(stored, count);
-    MDB_val key = lmdb_count_name(name, range, bucket);
-    MDB_val value = {.mv_size = sizeof stored, .mv_data = stored};
-    code = look_before_other(write, OTHER_COUNTS, bytes_of_val(key), count == 0);
-    if (code != MDB_SUCCESS) return code;
-    code = count > 0 ? mdb_put(write->txn, write->kv->counts, &key, &value, 0)
-                     : mdb_del(write->txn, write->kv->counts, &key, NULL);
-    return code == MDB_NOTFOUND ? MDB_SUCCESS : code;
-}
-
-static int counts_write(struct kv_write *write)
-{
-    int code = MDB_SUCCESS;
-    for (size_t i = 0; i < write->touched_count && code == MDB_SUCCESS; i++) {
-        uint16_t range = write->touched[i];
-        struct range_write *state = write->ranges[range];
-        if (state->keys != 0) code = changes_add(write, range, state->bucket, state->keys);
-        state->keys = 0;
-        if (code == MDB_SUCCESS) code = count_store(write, range, NULL, state->expiring);
-        state->expiring = 0;
-    }
-    for (size_t i = 0; i < write->changes.count && code == MDB_SUCCESS; i++) {
-        const struct count_change *change = &write->changes.at[i];
-        code = count_store(write, change->range, &change->bucket, change->by);
-    }
-    return code;
 }
 
 enum err lmdb_commit(struct kv_write *write)
@@ -875,7 +783,7 @@ enum err lmdb_commit(struct kv_write *write)
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
     int code = put_back(write, NULL);
-    if (code == MDB_SUCCESS) code = counts_write(write);
+    if (code == MDB_SUCCESS) code = lmdb_counts_write(write);
     if (code == MDB_SUCCESS) code = sums_write(write);
     bool committing = code == MDB_SUCCESS;
     if (committing) code = mdb_txn_commit(write->txn);
