@@ -129,6 +129,8 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(BUCKETS, "buckets made, used and dropped")                                                   \
     X(COLLECTED, "commands about collections whose answers were known")                            \
     X(LARGE, "collections that became large")                                                      \
+    X(MARKERS, "markers that were checked")                                                        \
+    X(UNMARKED, "records found while their store was being marked")                                \
     X(WOKEN, "elements given to workers that had waited")                                          \
     X(SHARED, "series of pipelined commands in one transaction")                                   \
     X(SERIALIZED, "list-append transactions that committed")                                       \

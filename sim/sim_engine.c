@@ -319,6 +319,7 @@ static bool turn(struct world *world, bool chaos)
     node_turn_end(world->node, prng_chance(prng, 1, 8));
     for (uint64_t steps = prng_below(prng, 4); steps > 0; steps--)
         engine_checkpoint_step(node_engine(world->node));
+    engine_marking_step(node_engine(world->node));
     if (world->step % 16 == 0)
         slow_backup_step(&world->backup, &world->client, node_engine(world->node),
             (uint16_t)(1 + world->step / 16 % RANGES));

@@ -9,7 +9,9 @@
 #include "base/prng.h"
 #include "sim/sim_kv_internal.h"
 #include "storage/compression.h"
+#include "storage/engine_meta.h"
 #include "storage/expiry_journal.h"
+#include "storage/marker.h"
 
 /* All databases of a store are one ordered map (sim_map.h); a key there starts with the number of its database. A
  * snapshot is one reference to a root, and a transaction is a root of its own that replaces the store's at commit. */
@@ -227,6 +229,14 @@ static enum err sim_has(
     return OK;
 }
 
+static enum err sim_has_marker(
+    struct kv_read *read, uint16_t range, struct bytes key, struct bytes owner)
+{
+    ASSERT(read->active);
+    struct marker marker = marker_of(range, key, owner);
+    return map_get(read->root, SPACE_MARKERS, marker_bytes(&marker)) != NULL ? OK : ERR_NOT_FOUND;
+}
+
 /* Name of a count: u16 range, u16 bucket. */
 static uint64_t count_of(const struct map_node *root, const uint8_t name[4])
 {
@@ -421,6 +431,36 @@ static enum err sim_change_expiry(struct kv_write *write, struct kv_expiry expir
     return OK;
 }
 
+/* `old` and `value` may be NULL. */
+static void markers_follow(struct kv_write *write, uint16_t range, struct bytes key,
+    const struct map_node *old, const struct value *value)
+{
+    struct value before = {.flags = VALUE_LOST};
+    struct decompressor decompressor = {0};
+    struct marker_change change;
+    if (map_get(write->root, SPACE_META, bytes_of_text(META_MARKERS)) == NULL) return;
+    if (old != NULL) (void)!kv_value_decode(range, key, sim_map_value(old), &before);
+    enum err err = marker_follow(write->kv->compression, &decompressor, range, key,
+        old != NULL ? &before : NULL, value, &change);
+    ASSERT(err == OK);
+    decompressor_deinit(&decompressor);
+    if (change.removed.size > 0)
+        map_del(&write->root, SPACE_MARKERS, marker_bytes(&change.removed));
+    if (change.added.size > 0)
+        map_put(&write->root, SPACE_MARKERS, marker_bytes(&change.added), bytes_of("", 0));
+}
+
+static enum err sim_mark(struct kv_write *write, uint16_t range, struct bytes key)
+{
+    if (!write->active) return write->failed;
+    const struct map_node *node = map_get(write->root, range, key);
+    struct value value;
+    if (node == NULL) return OK;
+    TRY(kv_value_decode(range, key, sim_map_value(node), &value));
+    markers_follow(write, range, key, NULL, &value);
+    return OK;
+}
+
 static enum err sim_put_packed(
     struct kv_write *write, uint16_t range, struct bytes key, const struct value *value)
 {
@@ -434,6 +474,7 @@ static enum err sim_put_packed(
     const struct map_node *old = map_get(write->root, range, key);
     int64_t old_ms = old == NULL ? 0 : kv_value_expires(sim_map_value(old));
     write->replaced = old != NULL;
+    markers_follow(write, range, key, old, value);
     if (old == NULL) count_change(write, range, key, 1);
     if (old_ms != value->expires_ms) {
         expiry_change(write, range, key, old_ms, false);
@@ -462,7 +503,9 @@ static void remove_node(struct kv_write *write, uint16_t range, const struct map
     uint8_t at[NAME_MAX_BYTES];
     struct bytes name = bytes_of(memcpy(at, node->data, node->key_size), node->key_size);
     struct bytes key = bytes_of(name.at + FRONT, name.size - FRONT);
-    expiry_change(write, range, key, kv_value_expires(sim_map_value(node)), false);
+    int64_t expires_ms = kv_value_expires(sim_map_value(node));
+    markers_follow(write, range, key, node, NULL);
+    expiry_change(write, range, key, expires_ms, false);
     count_change(write, range, key, -1);
     write->root = sim_map_remove(write->root, name);
 }
@@ -683,6 +726,23 @@ void sim_kv_copy(struct sim_kv_world *world, const char *from, const char *to)
     target->created = source->created;
 }
 
+void sim_kv_drop_markers(struct sim_kv_world *world, const char *name)
+{
+    struct store *store = store_find(world, name);
+    ASSERT(store->open == NULL);
+    map_del(&store->root, SPACE_META, bytes_of_text(META_MARKERS));
+    for (const struct map_node *node; (node = map_next(store->root, SPACE_MARKERS, NULL)) != NULL;)
+        map_del(&store->root, SPACE_MARKERS, user_key(node));
+}
+
+uint64_t sim_kv_markers(const struct kv_read *read, uint16_t range)
+{
+    uint64_t count = 0;
+    for (const struct map_node *node = NULL; (node = map_next(read->root, SPACE_MARKERS, node));)
+        count += load_u16_be(user_key(node).at) == range;
+    return count;
+}
+
 void sim_kv_world_free(struct sim_kv_world *world)
 {
     if (world == NULL) return;
@@ -802,6 +862,7 @@ const struct kv_ops sim_kv = {
     .read_ahead = sim_read_ahead,
     .has_waited = sim_has_waited,
     .has = sim_has,
+    .has_marker = sim_has_marker,
     .count = sim_count,
     .counts = sim_counts,
     .meta_get = sim_meta_get,
@@ -815,6 +876,7 @@ const struct kv_ops sim_kv = {
     .put = sim_put,
     .put_packed = sim_put_packed,
     .del = sim_del,
+    .mark = sim_mark,
     .replaced = sim_replaced,
     .defer_expiry = sim_defer_expiry,
     .change_expiry = sim_change_expiry,

@@ -37,6 +37,10 @@ void sim_kv_crash(struct sim_kv_world *world, const char *name);
 void sim_kv_wipe(struct sim_kv_world *world, const char *name);
 /* `to`, which must not be open, becomes what was last committed to `from`. */
 void sim_kv_copy(struct sim_kv_world *world, const char *from, const char *to);
+/* The store, which must not be open, becomes one that an earlier release has written: it has no markers. */
+void sim_kv_drop_markers(struct sim_kv_world *world, const char *name);
+/* The number of markers that a range has in a snapshot. */
+uint64_t sim_kv_markers(const struct kv_read *read, uint16_t range);
 /* The `after`-th commit from now (1: the next) fails with `err`, once; 0 takes it back. */
 void sim_kv_fail_commit(struct sim_kv_world *world, const char *name, uint64_t after, enum err err);
 /* From now on the disk has no more room than the store has taken; or it has again. */

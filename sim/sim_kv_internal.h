@@ -12,6 +12,7 @@ enum {
     SPACE_META = 0x10000, /* below: the ranges */
     SPACE_EXPIRY,
     SPACE_COUNTS,
+    SPACE_MARKERS,
     KEY_MAX = KEY_SIZE_MAX_STORED,
     EXPIRY_FRONT = 10,
     NAME_MAX_BYTES = FRONT + EXPIRY_FRONT + KEY_MAX,
@@ -37,7 +38,8 @@ static inline uint32_t space_of(const struct map_node *node)
     return (uint32_t)load_u16_be(node->data) << 16 | load_u16_be(node->data + 2);
 }
 
-static inline void map_put(struct map_node **root, uint32_t space, struct bytes key, struct bytes value)
+static inline void map_put(
+    struct map_node **root, uint32_t space, struct bytes key, struct bytes value)
 {
     uint8_t name_at[NAME_MAX_BYTES];
     struct bytes name = name_of(name_at, space, key);
@@ -46,11 +48,22 @@ static inline void map_put(struct map_node **root, uint32_t space, struct bytes 
     *root = sim_map_insert(*root, fresh);
 }
 
-static inline const struct map_node *map_get(const struct map_node *root, uint32_t space, struct bytes key)
+static inline const struct map_node *map_get(
+    const struct map_node *root, uint32_t space, struct bytes key)
 {
     uint8_t name_at[NAME_MAX_BYTES];
     struct bytes name = name_of(name_at, space, key);
     return sim_map_find(root, name);
+}
+
+/* The entry of a database after `last`, or with NULL its first. NULL: there is none. */
+static inline const struct map_node *map_next(
+    const struct map_node *root, uint32_t space, const struct map_node *last)
+{
+    uint8_t name_at[NAME_MAX_BYTES];
+    struct bytes from = last != NULL ? sim_map_key(last) : name_of(name_at, space, bytes_of("", 0));
+    const struct map_node *node = sim_map_from(root, from, last != NULL);
+    return node != NULL && space_of(node) == space ? node : NULL;
 }
 
 static inline void map_del(struct map_node **root, uint32_t space, struct bytes key)

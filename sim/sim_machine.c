@@ -293,6 +293,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
     config.told = on_told;
     memcpy(config.cluster_id, machine->cluster_id, sizeof config.cluster_id);
     memcpy(config.store_id, machine->store_id, sizeof config.store_id);
+    if (machine->io.seed % 3 == 0) sim_kv_drop_markers(cluster->stores, machine->store);
     enum err err = node_open(&config, report, &machine->node);
     if (err != OK) machine->node = NULL;
     if (err == OK) door_open(machine);
@@ -843,6 +844,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     if (caller != NULL) workload_begin(machine, caller);
     for (uint64_t steps = prng_below(prng, 3); steps > 0; steps--)
         engine_checkpoint_step(node_engine(node));
+    if (tick) engine_marking_step(node_engine(node));
     node_turn_end(node, prng_chance(prng, 1, 16));
     if (tick && prng_chance(prng, 1, 8)) node_idle(node);
     if (sim_disk_is_cut(machine->disk)) {

@@ -10,6 +10,7 @@
 #include "modules/leaderless/replica/leaderless.h"
 #include "modules/restore/structure.h"
 #include "sim/sim_cluster_internal.h"
+#include "sim/sim_store_audit.h"
 
 /* What must hold at every moment, and what must hold once everything is healed. */
 
@@ -41,6 +42,19 @@ static bool add_to_structure(void *ctx, struct bytes key, const struct value *va
 {
     structure_checker.add(ctx, key, value);
     return true;
+}
+
+/* They are exact in every state of a store, unless that has rotted. */
+static void check_markers(const struct machine *machine, uint16_t range)
+{
+    if (machine->cluster->result->faults[SIM_FAULT_ROT_STORE] > 0) return;
+    struct marker_audit audit = sim_audit_markers(node_engine(machine->node), range);
+    machine->cluster->result->seen[SIM_SEEN_MARKERS] += audit.sound;
+    machine->cluster->result->seen[SIM_SEEN_UNMARKED] += audit.awaited;
+    if (audit.missing > 0 || audit.leaked > 0)
+        sim_cluster_violation(machine->cluster,
+            "range %u on m%u lacks %llu markers, and has %llu of no record", range, machine->index,
+            (unsigned long long)audit.missing, (unsigned long long)audit.leaked);
 }
 
 /* The replica has applied a state of the range, not a mixture from a snapshot. Once a store has rotted nothing is
@@ -129,9 +143,10 @@ static void check_group(struct machine *machine, uint16_t group)
         sim_cluster_violation(machine->cluster, "range %u on m%u applied %llu of %llu committed",
             group, machine->index, (unsigned long long)range.applied,
             (unsigned long long)range.committed);
-    if (applied / STRUCTURE_ENTRIES != watched->applied / STRUCTURE_ENTRIES &&
-        node_serves(machine->node, group))
-        check_structure(machine, group);
+    if (applied / STRUCTURE_ENTRIES != watched->applied / STRUCTURE_ENTRIES) {
+        if (node_serves(machine->node, group)) check_structure(machine, group);
+        check_markers(machine, group);
+    }
     uint64_t serves_ns = 0;
     if (node_serves(machine->node, group))
         serves_ns = watched->serves_ns != 0 && range.term == watched->term
@@ -512,6 +527,7 @@ static void compare_group(struct sim_cluster *cluster, uint16_t group)
             sim_cluster_violation(cluster, "range %u cannot be read on m%u: %s", group,
                 machine->index, err_name(err));
         check_structure(machine, group);
+        check_markers(machine, group);
         if (reference == NULL)
             reference = machine;
         else

@@ -1,8 +1,11 @@
 #include "sim/sim_store_audit.h"
 
 #include "base/codec.h"
+#include "base/stored.h"
+#include "cluster/node/chore.h"
 #include "sim/sim_kv.h"
 #include "storage/kv_check.h"
+#include "storage/marking.h"
 
 static uint64_t digest_of(struct bytes key, const struct value *value)
 {
@@ -77,4 +80,40 @@ void sim_verify_store(struct sim_client *client, struct engine *engine, uint32_t
     if (client->damage_expected || sim_kv.read_begin(check.kv, &check.read) != OK) return;
     (void)!kv_check(&check);
     sim_kv.read_end(check.read);
+}
+
+/* Returns the client's key that has pages or a chore because of this record. Its `at` is NULL if there is none. This
+ * does not ask storage/marker.h, whose rule it checks. */
+static struct bytes owner_of(struct bytes key, const struct value *value)
+{
+    uint16_t kind = stored_decode_key(key).kind;
+    if (kind == NODE_KEY_BUCKETS && (value->flags & VALUE_LARGE) != 0) return bytes_skip(key, 2);
+    bool is_for_key = kind == NODE_CHORE_BUCKETS && key.size - 2 != DELETED_KEY_SIZE;
+    return is_for_key ? value->bytes : bytes_of(NULL, 0);
+}
+
+struct marker_audit sim_audit_markers(struct engine *engine, uint16_t range)
+{
+    struct marker_audit audit = {0};
+    struct kv_read *read;
+    struct bytes key;
+    struct value value;
+    void *cursor;
+    enum err err = sim_kv.read_begin(engine_kv(engine), &read);
+    if (err == OK) err = sim_kv.cursor_open(read, range, &cursor);
+    ASSERT(err == OK);
+    bool is_complete = marking_is_complete(&sim_kv, read);
+    for (err = sim_kv.cursor_seek(cursor, bytes_of(NULL, 0), &key, &value); err == OK;
+        err = sim_kv.cursor_next(cursor, &key, &value)) {
+        struct bytes owner = owner_of(key, &value);
+        if (owner.at == NULL) continue;
+        bool has_marker = sim_kv.has_marker(read, range, key, owner) == OK;
+        audit.sound += has_marker;
+        audit.missing += is_complete && !has_marker;
+        audit.awaited += !is_complete && !has_marker;
+    }
+    if (err == ERR_NOT_FOUND) audit.leaked = sim_kv_markers(read, range) - audit.sound;
+    sim_kv.cursor_close(cursor);
+    sim_kv.read_end(read);
+    return audit;
 }

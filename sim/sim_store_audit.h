@@ -21,4 +21,11 @@ void slow_backup_end(struct slow_backup *backup);
 /* The store's counts and expiry index must fit its keys, as for `duramen verify`. */
 void sim_verify_store(struct sim_client *client, struct engine *engine, uint32_t ranges);
 
+/* Compares the markers that the store has for a range with its records. */
+struct marker_audit {
+    uint64_t sound, missing, leaked;
+    uint64_t awaited; /* absent while the store is still being marked */
+};
+struct marker_audit sim_audit_markers(struct engine *engine, uint16_t range);
+
 #endif

@@ -141,6 +141,11 @@ enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_
         .clearing = {.kv = config->kv, .table = config->table, .journal = config->journal},
         .preparer = {.ops = config->ops, .kv = config->kv, .background = config->background}};
     ASSERT(config->chunk_puts > 0);
+    checkpoint->marking = (struct marking){.ops = config->ops,
+        .kv = config->kv,
+        .clock = config->clock,
+        .ranges = config->table->ranges,
+        .visits = config->chunk_puts};
     checkpoint->room_ahead = ROOM_AHEAD;
     if (config->starts_small && config->ops->reserve != NULL) {
         struct kv_stats stats;
@@ -494,11 +499,68 @@ static void pause_after_step(struct checkpoint *checkpoint, uint64_t began_ns)
     atomic_fetch_add(&checkpoint->started_ns, now_ns(checkpoint) - ended_ns);
 }
 
+/* ---- markers */
+
+void checkpoint_allow_marking(struct checkpoint *checkpoint)
+{
+    thread_lock(&checkpoint->thread);
+    checkpoint->may_mark = true;
+    thread_wake(&checkpoint->thread);
+    thread_unlock(&checkpoint->thread);
+}
+
+/* On a full disk, the reserve is for the writes that were accepted. */
+static bool lacks_markers(const struct checkpoint *checkpoint)
+{
+    return checkpoint->may_mark && !checkpoint->marking.is_done && !is_short_of_room(checkpoint);
+}
+
+static void marking_run(struct checkpoint *checkpoint)
+{
+    uint64_t began_ns = now_ns(checkpoint);
+    enum err err = marking_step(&checkpoint->marking);
+    room_look(checkpoint);
+    bool has_failed = err != OK && err != ERR_AGAIN;
+    if (has_failed && !checkpoint->marking_has_failed)
+        log_warn("the store's index of large values cannot be completed now, so writes go on "
+                 "reading old values; if this goes on, stop the node and run `duramen verify`",
+            "error=%s", err_name(err));
+    checkpoint->marking_has_failed = has_failed;
+    uint64_t ended_ns = now_ns(checkpoint);
+    checkpoint->marking_due_ns =
+        ended_ns + (ended_ns - began_ns) * PAUSE_FACTOR + (has_failed ? RETRY_MS * MILLISECOND : 0);
+}
+
+void checkpoint_mark(struct checkpoint *checkpoint)
+{
+    ASSERT(!checkpoint->thread.started);
+    if (lacks_markers(checkpoint)) marking_run(checkpoint);
+}
+
+/* Lock held. Does a step that is due, or waits for it if the thread has no other work. False: it did neither. */
+static bool work_on_markers(struct checkpoint *checkpoint, bool is_idle)
+{
+    if (!lacks_markers(checkpoint)) return false;
+    uint64_t now = now_ns(checkpoint);
+    if (now < checkpoint->marking_due_ns) {
+        if (is_idle) thread_wait_for(&checkpoint->thread, checkpoint->marking_due_ns - now);
+        return is_idle;
+    }
+    thread_unlock(&checkpoint->thread);
+    marking_run(checkpoint);
+    thread_lock(&checkpoint->thread);
+    return true;
+}
+
+/* ---- */
+
 static bool work(void *ctx)
 {
     struct checkpoint *checkpoint = ctx;
     bool room_asked = atomic_load(&checkpoint->room_asked);
-    if (!room_asked && atomic_load(&checkpoint->state) != CHECKPOINT_RUNNING) return false;
+    bool is_running = atomic_load(&checkpoint->state) == CHECKPOINT_RUNNING;
+    if (!room_asked && work_on_markers(checkpoint, !is_running)) return true;
+    if (!room_asked && !is_running) return false;
     enum err err = OK;
     uint64_t began_ns = now_ns(checkpoint);
     thread_unlock(&checkpoint->thread);

@@ -8,6 +8,7 @@
 #include "storage/effect.h"
 #include "storage/expiry_journal.h"
 #include "storage/kv.h"
+#include "storage/marking.h"
 #include "storage/preparer.h"
 #include "storage/range_table.h"
 #include "wal/wal.h"
@@ -70,6 +71,11 @@ struct checkpoint {
     uint32_t repeats; /* of the last step; the worker's alone */
     bool tight; /* a step of this job found no room; the worker's alone */
 
+    bool may_mark; /* under the lock */
+    struct marking marking; /* has a quarter of the worker's time until it is done */
+    uint64_t marking_due_ns; /* the worker's alone */
+    bool marking_has_failed; /* likewise */
+
     _Atomic uint64_t room; /* bytes by which the store can surely grow, as of the last look */
     _Atomic uint64_t room_wanted;
     uint64_t room_ahead; /* more is reserved when less than this is left; the owner's alone */
@@ -110,6 +116,10 @@ bool checkpoint_collect(struct checkpoint *checkpoint);
 /* One step in the caller's thread (only if there is no thread). OK: there was progress, or nothing
  * to do; else why the step failed (the next call repeats it). */
 enum err checkpoint_step(struct checkpoint *checkpoint);
+/* From now on the thread adds the markers that the store lacks, in steps between its others. */
+void checkpoint_allow_marking(struct checkpoint *checkpoint);
+/* One such step in the caller's thread (only if there is no thread). */
+void checkpoint_mark(struct checkpoint *checkpoint);
 /* Blocks until the running job is done: OK; or until steps have failed `attempts` times: an error. ERR_BUSY:
  * the thread is still at work at `until_ns`. */
 enum err checkpoint_wait(

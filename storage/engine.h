@@ -99,6 +99,11 @@ void engine_close(struct engine *engine, bool checkpoint);
 /* The folder has format 7, so the store may get compressed values and an expiry journal. */
 void engine_raise_format(struct engine *engine);
 
+/* The folder has format 8, so the store may get markers (storage/marker.h). The checkpoint's thread adds those that it
+ * lacks; without config.background, engine_marking_step() does. */
+void engine_allow_markers(struct engine *engine);
+void engine_marking_step(struct engine *engine);
+
 /* The engine's parts; they stay its own. */
 struct wal *engine_wal(struct engine *engine);
 struct kv *engine_kv(struct engine *engine);
@@ -238,6 +243,14 @@ bool engine_settle(struct engine *engine);
 uint64_t engine_settle_read(const struct engine *engine, uint64_t *keys_out);
 /* Whether the key exists, expired or not. */
 bool engine_has(struct engine *engine, uint16_t range, struct bytes key);
+/* Returns whether a memtable knows the key. Then *flags_out are those of its value, and TYPE_STRING if it has none. */
+bool engine_peek(const struct engine *engine, uint16_t range, struct bytes key, uint8_t *flags_out);
+/* As kv_ops.has_marker(), for a key that no memtable knows. True also while markers are missing or cannot be read. */
+bool engine_may_have_marker(
+    struct engine *engine, uint16_t range, struct bytes key, struct bytes owner);
+/* Returns whether that would wait for the disk. If so, engine_prefetch() returns the read that is started for it. */
+bool engine_prefetch_marker(
+    struct engine *engine, uint16_t range, struct bytes key, struct bytes owner);
 /* Calls each() for up to `limit` keys that exist and expired at or before `until` (ms since 1970). Looks at a bounded
  * number of keys; true: there may be more right now. A key is returned again some seconds later if it still
  * exists then: so nothing is lost if it could not be removed, or if another node must remove it. A key counts once

@@ -96,6 +96,7 @@ struct engine {
     struct decompressor *decompressor; /* of `read` */
     struct checkpoint checkpoint;
     struct expiry_journal journal;
+    bool has_all_markers; /* in `read`; false also before that is looked up */
     struct scrub scrub;
     struct orphans orphans;
     struct compaction compaction;
@@ -198,6 +199,8 @@ enum err engine_patched(
 
 /* Returns 0, or a disk read that kv_ops.has() would have to wait for. */
 uint64_t engine_prefetch_header(struct engine *engine, uint16_t range, struct bytes key);
+/* Adds the pages on the way to a key to the batch of engine_prefetch(). Returns whether one waits for the disk. */
+bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes key);
 
 /* kv_ops.random_key(), which does not wait for the disk. */
 struct bytes engine_random_stored_key(

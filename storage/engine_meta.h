@@ -22,6 +22,9 @@
 /* u8 1: restored from a backup; the log is absent until the first start, which removes the mark by
  * writing 0. */
 #define META_LOG_ABSENT "log_absent"
+/* Present: writes keep the markers (storage/marker.h). Empty: all records have theirs; else u16 range and key of the
+ * first that may not. */
+#define META_MARKERS "markers"
 
 /* Numbers of `size` bytes, at most 8. An absent one is 0. One of another size is ERR_CORRUPT, never 0: the log would
  * be read from a wrong place. */

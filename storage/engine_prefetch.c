@@ -142,6 +142,16 @@ uint64_t engine_prefetch_header(struct engine *engine, uint16_t range, struct by
     return probe_store(engine, range, key, 1, KV_PAGE_SIZE);
 }
 
+bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes key)
+{
+    struct probing probing = {.engine = engine, .extent_max = KV_PAGE_SIZE};
+    if (engine_reading(engine) != OK) return false;
+    engine->prefetch.now_ns = engine_now_ns(engine);
+    engine->config.kv->probe(engine->read, tree, key, 1, &(struct kv_gate){admit_probed, &probing});
+    disk_reader_submit(&engine->disk_reader, READS_AT_ONCE);
+    return probing.bytes > 0;
+}
+
 struct bytes engine_random_stored_key(
     struct engine *engine, uint16_t range, struct bytes low, struct bytes high, struct prng *prng)
 {

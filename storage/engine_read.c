@@ -395,6 +395,14 @@ bool engine_is_recent(struct engine *engine, uint16_t range, struct bytes key)
         engine_reading(engine) == OK && !exists_in(engine, engine->sealed.memtable, &entry);
 }
 
+bool engine_peek(const struct engine *engine, uint16_t range, struct bytes key, uint8_t *flags_out)
+{
+    struct value value;
+    enum memtable_found found = find_in_memory(engine, range, key, &value);
+    *flags_out = found == MEMTABLE_VALUE ? value.flags : TYPE_STRING;
+    return found != MEMTABLE_MISS;
+}
+
 bool engine_has(struct engine *engine, uint16_t range, struct bytes key)
 {
     struct value value;

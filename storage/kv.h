@@ -106,7 +106,7 @@ struct kv_ahead {
     struct bytes key;
     bool removes;
 };
-enum { KV_AHEAD_MAX = 1024, KV_EXPIRY_INDEX = UINT16_MAX + 1 };
+enum { KV_AHEAD_MAX = 1024, KV_EXPIRY_INDEX = UINT16_MAX + 1, KV_MARKER_INDEX };
 
 struct kv_ops {
     const char *name;
@@ -135,7 +135,7 @@ struct kv_ops {
     void (*get_batch)(
         struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate);
     /* Shows the gate the pages of about `count` entries from `from` on, as far as it admits those above them. `tree` is
-     * a range, or KV_EXPIRY_INDEX. */
+     * a range, KV_EXPIRY_INDEX or KV_MARKER_INDEX. */
     void (*probe)(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
         const struct kv_gate *gate);
     /* Returns a random key between `low` and `high`, or the lower bound of the page that the gate refuses. It is only
@@ -194,6 +194,10 @@ struct kv_ops {
      * is its expiry as stored, unchecked; 0: none. */
     enum err (*has)(
         struct kv_read *read, uint16_t range, struct bytes key, int64_t *expires_ms_out);
+    /* Whether the record `key`, which belongs to the client's key `owner`, has a marker (storage/marker.h): OK or
+     * ERR_NOT_FOUND. */
+    enum err (*has_marker)(
+        struct kv_read *read, uint16_t range, struct bytes key, struct bytes owner);
 
     /* One write transaction at a time: write_begin() waits until the one of another thread has ended. A
      * transaction belongs to one thread from begin to commit or abort. A key beyond the last of its range is
@@ -208,6 +212,8 @@ struct kv_ops {
     enum err (*put_packed)(
         struct kv_write *write, uint16_t range, struct bytes key, const struct value *value);
     enum err (*del)(struct kv_write *write, uint16_t range, struct bytes key); /* absent is OK */
+    /* Adds the marker of a record that was put before META_MARKERS, if it still needs one. */
+    enum err (*mark)(struct kv_write *write, uint16_t range, struct bytes key);
     /* Whether the key of the last put() or del() existed before. */
     bool (*replaced)(const struct kv_write *write);
     /* For the rest of the transaction, writes of keys that are not long leave the expiry index alone, and note its
@@ -218,7 +224,7 @@ struct kv_ops {
     enum err (*clear)(
         struct kv_write *write, uint16_t range, uint16_t bucket, uint32_t limit, bool *done_out);
     /* Removes all buckets of a range: at once if none of its keys expires or is long, else up to `limit`
-     * keys; *done_out: nothing is left. */
+     * keys; then up to as many markers; *done_out: nothing is left. */
     enum err (*range_reset)(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out);
     enum err (*meta_put)(struct kv_write *write, const char *name, struct bytes value);
     enum err (*meta_del)(struct kv_write *write, const char *name); /* absent is OK */

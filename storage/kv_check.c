@@ -7,6 +7,8 @@
 #include "storage/compression.h"
 #include "storage/effect.h"
 #include "storage/expiry_journal.h"
+#include "storage/marker.h"
+#include "storage/marking.h"
 
 /* The sum of a range shows that an entry is missing, old or there twice; it does not show that a search
  * would miss one because a branch page leads to the wrong leaf. So the first and the last key of each leaf are
@@ -30,6 +32,7 @@ struct walk {
     uint64_t expiring; /* values with an expiry, and entries of the index that fit one */
     uint64_t indexed;
     size_t bytes; /* read since the last progress */
+    bool has_markers; /* all of them, and they are to be checked */
     bool stopped;
 };
 
@@ -68,6 +71,17 @@ static void search(struct walk *walk, uint16_t range, struct bytes key)
     char shown[SHOWN_SIZE];
     if (check->ops->has(check->read, range, key, NULL) != OK)
         found(check, true, "range %u, %s: the key is there but a search does not find it", range,
+            show_key(key, shown));
+}
+
+/* A needless marker only costs a read, and is no damage. */
+static void check_marker(struct walk *walk, struct bytes key, const struct value *value)
+{
+    struct kv_check *check = walk->check;
+    char shown[SHOWN_SIZE];
+    if (walk->has_markers && marker_is_needed(key, value->flags) &&
+        check->ops->has_marker(check->read, walk->range, key, marker_owner(key, value)) != OK)
+        found(check, false, "range %u, %s: the index of large values lacks it", walk->range,
             show_key(key, shown));
 }
 
@@ -162,6 +176,7 @@ static void walk_range(struct walk *walk, uint16_t range)
                 show_key(key, shown));
         } else {
             if (value.expires_ms != 0) walk->expiring++;
+            check_marker(walk, key, &value);
             if (check->visit != NULL) check->visit(check->ctx, range, key, &value);
             if (check->versions != NULL && value.version > check->versions[range])
                 check->versions[range] = value.version;
@@ -229,7 +244,8 @@ enum err kv_check(struct kv_check *check)
             "copy is intact",
             dictionaries);
     struct decompressor *decompressor = check->ops->decompressor(check->read);
-    decompressor->is_off = check->visit == NULL;
+    walk.has_markers = check->expiry && marking_is_complete(check->ops, check->read);
+    decompressor->is_off = check->visit == NULL && !walk.has_markers;
     for (uint32_t range = 0; range <= check->ranges && !walk.stopped; range++) {
         go_on(&walk, range);
         if (!walk.stopped) walk_range(&walk, (uint16_t)range);

@@ -14,7 +14,7 @@ struct kv_check {
     struct kv *kv;
     struct kv_read *read;
     uint32_t ranges; /* highest range id */
-    bool expiry; /* the index by expiry, too */
+    bool expiry; /* the index by expiry and the markers, too */
     size_t
         value_max; /* values that are larger are not read, where the store can do that; 0: all are */
     void *ctx;

@@ -171,7 +171,7 @@ bool lmdb_map_grow(struct kv *kv)
 /* ---- what may meet a damaged page */
 
 static const char *const other_names[OTHERS] = {
-    "meta", "expiry", "counts", "pieces", "main", "free"};
+    "meta", "expiry", "counts", "pieces", "markers", "main", "free"};
 
 void lmdb_database_name(const struct kv *kv, uint32_t database, char name[16])
 {
@@ -384,6 +384,11 @@ static enum err lmdb_get(
     if (code != MDB_SUCCESS) return read_result(read, range, code);
     TRY(lmdb_decode(range, bytes_of_val(name), stored, value_out));
     return lmdb_unpack(read, NULL, value_out);
+}
+
+enum err lmdb_read_result(struct kv_read *read, uint32_t database, int code)
+{
+    return read_result(read, database, code);
 }
 
 static enum err lmdb_has(
@@ -839,6 +844,11 @@ static int databases_in(struct kv *kv, MDB_txn *txn, unsigned create, bool *lack
         kv->has_pieces = code == MDB_SUCCESS;
         if (code == MDB_NOTFOUND) code = MDB_SUCCESS;
     }
+    if (code == MDB_SUCCESS) {
+        code = database_in(txn, other_names[OTHER_MARKERS], create, &kv->markers);
+        kv->has_markers = code == MDB_SUCCESS;
+        if (code == MDB_NOTFOUND) code = MDB_SUCCESS;
+    }
     fault_guard_end(&guard);
     return code;
 }
@@ -859,7 +869,7 @@ static int database_add(struct kv *kv, uint32_t database)
 
 /* They are made in one transaction, so a file has all of them or none: one that misses some is not ours, or damaged,
  * and is not filled up with empty ones. But for the last one, if the caller says that it may be missing,
- * and that of pieces, which older versions did not have. */
+ * and those of pieces and markers, which older versions did not have. */
 static enum err databases_open(struct kv *kv, bool grows)
 {
     MDB_txn *txn;
@@ -883,9 +893,9 @@ static enum err databases_open(struct kv *kv, bool grows)
         if (code != MDB_NOTFOUND) return lmdb_err(code);
         return fresh ? ERR_NOT_FOUND : lacks_last ? ERR_GAP : ERR_CORRUPT;
     }
-    if (!kv->has_pieces && !kv->read_only) {
+    if (!(kv->has_pieces && kv->has_markers) && !kv->read_only) {
         mdb_txn_abort(txn);
-        code = database_add(kv, kv->range_count + OTHER_PIECES);
+        code = database_add(kv, kv->range_count + (kv->has_pieces ? OTHER_MARKERS : OTHER_PIECES));
         return code == MDB_SUCCESS ? databases_open(kv, false) : lmdb_err(code);
     }
     /* in a read transaction too this is what keeps the handles */
@@ -1023,6 +1033,7 @@ const struct kv_ops kv_lmdb = {
     .direct_file = lmdb_direct_file,
     .has_waited = lmdb_has_waited,
     .has = lmdb_has,
+    .has_marker = lmdb_has_marker,
     .count = lmdb_count,
     .counts = lmdb_counts,
     .meta_get = lmdb_meta_get,
@@ -1039,6 +1050,7 @@ const struct kv_ops kv_lmdb = {
     .put = lmdb_put,
     .put_packed = lmdb_put_packed,
     .del = lmdb_del,
+    .mark = lmdb_mark,
     .replaced = lmdb_replaced,
     .defer_expiry = lmdb_defer_expiry,
     .change_expiry = lmdb_change_expiry,

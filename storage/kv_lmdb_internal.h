@@ -37,7 +37,16 @@ enum {
 #define GIB (UINT64_C(1) << 30)
 
 /* databases that are not of one range; behind the ranges in kv.unreadable */
-enum other { OTHER_META, OTHER_EXPIRY, OTHER_COUNTS, OTHER_PIECES, OTHER_MAIN, OTHER_FREE, OTHERS };
+enum other {
+    OTHER_META,
+    OTHER_EXPIRY,
+    OTHER_COUNTS,
+    OTHER_PIECES,
+    OTHER_MARKERS,
+    OTHER_MAIN,
+    OTHER_FREE,
+    OTHERS
+};
 
 /* what the write transaction knows of a range it has touched */
 struct range_write {
@@ -81,6 +90,7 @@ struct kv_write {
     MDB_cursor *pieces;
     struct buffer *deferred; /* kv_ops.defer_expiry(); NULL: the index is changed at once */
     struct lifted lifted;
+    struct decompressor decompressor; /* for marker_follow() */
     bool replaced; /* by the last put or del */
     struct lmdb_tree others[OTHERS]; /* as range_write.tree */
     struct range_write **ranges; /* by id; allocated at first use, kept */
@@ -96,6 +106,8 @@ struct kv {
     MDB_dbi counts;
     MDB_dbi pieces;
     bool has_pieces; /* else it is read only, and of a version without long keys */
+    MDB_dbi markers;
+    bool has_markers; /* likewise */
     MDB_dbi main; /* LMDB's own: a record for each of the others */
     MDB_dbi *ranges;
     struct lmdb_pages pages; /* for the write transaction */
@@ -172,6 +184,8 @@ enum err lmdb_err(int code);
 void lmdb_database_name(const struct kv *kv, uint32_t database, char name[16]);
 /* A page of this database cannot be read: logged and counted the first time. `database` as above. */
 void lmdb_note_unreadable(struct kv *kv, uint32_t database);
+/* What a read came to, after which its snapshot can go on. `database` as above. */
+enum err lmdb_read_result(struct kv_read *read, uint32_t database, int code);
 /* Doubles the map; no write transaction may be open. False: it cannot grow now. */
 bool lmdb_map_grow(struct kv *kv);
 
@@ -288,6 +302,17 @@ int lmdb_count_change(struct kv_write *write, uint16_t range, struct bytes key, 
 int lmdb_counts_drop(struct kv_write *write, uint16_t range);
 int lmdb_counts_write(struct kv_write *write);
 
+/* In kv_lmdb_markers.c, within a guarded section: as marker_follow(), and makes the change; as kv_ops.mark(); removes
+ * up to `limit` markers of a bucket, or with no bytes of the range, that has lost its keys. */
+int lmdb_markers_follow(struct kv_write *write, uint16_t range, struct bytes name,
+    const struct value *before, const struct value *after);
+int lmdb_markers_add(struct kv_write *write, uint16_t range, struct bytes key);
+int lmdb_markers_sweep(
+    struct kv_write *write, uint16_t range, struct bytes bucket, uint32_t limit, bool *done_out);
+/* kv_ops.has_marker */
+enum err lmdb_has_marker(
+    struct kv_read *read, uint16_t range, struct bytes key, struct bytes owner);
+
 /* kv_ops of the same names, in kv_lmdb_write.c */
 enum err lmdb_write_begin(struct kv *kv, struct kv_write **write_out);
 enum err lmdb_put(
@@ -295,6 +320,7 @@ enum err lmdb_put(
 enum err lmdb_put_packed(
     struct kv_write *write, uint16_t range, struct bytes key, const struct value *value);
 enum err lmdb_del(struct kv_write *write, uint16_t range, struct bytes key);
+enum err lmdb_mark(struct kv_write *write, uint16_t range, struct bytes key);
 bool lmdb_replaced(const struct kv_write *write);
 enum err lmdb_clear(
     struct kv_write *write, uint16_t range, uint16_t bucket, uint32_t limit, bool *done_out);

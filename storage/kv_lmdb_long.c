@@ -302,7 +302,8 @@ int lmdb_pieces_sweep(struct kv_write *write, uint16_t range, struct bytes bucke
         MDB_val entry;
         int code = pieces_first(write, range, bucket, &entry);
         if (code == MDB_NOTFOUND) return MDB_SUCCESS;
-        if (code == MDB_SUCCESS) code = lmdb_look_before_other(write, OTHER_PIECES, bytes_of_val(entry), true);
+        if (code == MDB_SUCCESS)
+            code = lmdb_look_before_other(write, OTHER_PIECES, bytes_of_val(entry), true);
         if (code == MDB_SUCCESS) code = mdb_cursor_del(write->pieces, 0);
         if (code != MDB_SUCCESS) return code;
     }

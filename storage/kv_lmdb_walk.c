@@ -20,12 +20,13 @@ enum {
     REST_MAX = 32,
 };
 
-/* A range or KV_EXPIRY_INDEX as this snapshot has it, and the pages that it is on. Within a guarded section. */
+/* A range or an index as this snapshot has it, and the pages that it is on. Within a guarded section. */
 static int tree_of(MDB_txn *txn, const struct kv *kv, uint32_t tree, struct lmdb_pages *pages_out,
     struct lmdb_tree *tree_out)
 {
     char text[16];
-    lmdb_database_name(kv, tree == KV_EXPIRY_INDEX ? kv->range_count + OTHER_EXPIRY : tree, text);
+    enum other index = tree == KV_EXPIRY_INDEX ? OTHER_EXPIRY : OTHER_MARKERS;
+    lmdb_database_name(kv, tree < KV_EXPIRY_INDEX ? tree : kv->range_count + index, text);
     MDB_val name = val_of(bytes_of_text(text)), record;
     int code = mdb_get(txn, kv->main, &name, &record);
     if (code != MDB_SUCCESS) return code;

@@ -90,8 +90,7 @@ static int look_before(struct kv_write *write, uint32_t database, struct lmdb_tr
     return MDB_CORRUPTED;
 }
 
-int lmdb_look_before_other(
-    struct kv_write *write, enum other other, struct bytes key, bool removes)
+int lmdb_look_before_other(struct kv_write *write, enum other other, struct bytes key, bool removes)
 {
     return look_before(write, write->kv->range_count + other, &write->others[other], key, removes);
 }
@@ -282,8 +281,8 @@ static void sum_add(struct range_write *state, struct bytes key, uint64_t versio
     state->sum_changed = true;
 }
 
-/* `stored` is what was there and is about to go. */
-static void sum_remove(
+/* `stored` is what was there and is about to go. Returns its value, with the flags VALUE_LOST if it is damaged. */
+static struct value sum_remove(
     struct range_write *state, uint16_t range, struct bytes key, struct bytes stored)
 {
     struct value value;
@@ -292,8 +291,10 @@ static void sum_remove(
         state->saved -= compression_saving(&value);
     } else {
         state->sum_lost = true;
+        value = (struct value){.flags = VALUE_LOST};
     }
     state->sum_changed = true;
+    return value;
 }
 
 /* What the range adds up to now. */
@@ -483,11 +484,14 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
     write->replaced = code == MDB_KEYEXIST;
     if (code == MDB_KEYEXIST) {
         old_ms = kv_value_expires(bytes_of_val(place));
-        sum_remove(state, range, key, bytes_of_val(place));
+        struct value old = sum_remove(state, range, key, bytes_of_val(place));
+        code = lmdb_markers_follow(write, range, key, &old, value);
         place = (MDB_val){.mv_size = kv_value_size(value)};
-        code = mdb_cursor_put(state->cursor, &name, &place, MDB_RESERVE | MDB_CURRENT);
+        if (code == MDB_SUCCESS)
+            code = mdb_cursor_put(state->cursor, &name, &place, MDB_RESERVE | MDB_CURRENT);
     } else if (code == MDB_SUCCESS) {
         code = lmdb_count_change(write, range, key, 1);
+        if (code == MDB_SUCCESS) code = lmdb_markers_follow(write, range, key, NULL, value);
     }
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
     kv_value_encode(place.mv_data, range, key, value);
@@ -544,9 +548,10 @@ static int remove_current(
 {
     int code = look_before(write, range, &write->ranges[range]->tree, key, true);
     if (code != MDB_SUCCESS) return code;
-    sum_remove(write->ranges[range], range, key, bytes_of_val(stored));
+    struct value old = sum_remove(write->ranges[range], range, key, bytes_of_val(stored));
     int64_t old_ms = kv_value_expires(bytes_of_val(stored));
     code = expiry_move(write, range, key, bytes_of(NULL, 0), old_ms, 0);
+    if (code == MDB_SUCCESS) code = lmdb_markers_follow(write, range, key, &old, NULL);
     if (code == MDB_SUCCESS) code = lmdb_count_change(write, range, key, -1);
     return code == MDB_SUCCESS ? mdb_cursor_del(cursor, 0) : code;
 }
@@ -613,6 +618,18 @@ enum err lmdb_del(struct kv_write *write, uint16_t range, struct bytes key)
     enum err err = del_entry(write, range, key);
     fault_guard_end(&guard);
     return err;
+}
+
+enum err lmdb_mark(struct kv_write *write, uint16_t range, struct bytes key)
+{
+    if (write->txn == NULL) return write->failed;
+    ASSERT(range < write->kv->range_count);
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
+    int code = put_back(write, NULL);
+    if (code == MDB_SUCCESS) code = lmdb_markers_add(write, range, key);
+    fault_guard_end(&guard);
+    return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
 bool lmdb_replaced(const struct kv_write *write)
@@ -703,6 +720,7 @@ static enum err clear_bucket(
     }
     done = code == MDB_NOTFOUND || (done && code == MDB_SUCCESS);
     if (done) code = lmdb_pieces_sweep(write, range, front);
+    if (done && code == MDB_SUCCESS) code = lmdb_markers_sweep(write, range, front, limit, &done);
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
     *done_out = done;
     return OK;
@@ -739,9 +757,9 @@ static enum err reset_range(struct kv_write *write, uint16_t range, uint32_t lim
     if (code == MDB_NOTFOUND) code = lmdb_pieces_sweep(write, range, bytes_of(NULL, 0));
     if (code == MDB_SUCCESS) code = drop_entries(write, range);
     if (code == MDB_SUCCESS) code = lmdb_counts_drop(write, range);
-    if (code != MDB_SUCCESS) return write_fail(write, code, false);
-    *done_out = true;
-    return OK;
+    if (code == MDB_SUCCESS)
+        code = lmdb_markers_sweep(write, range, bytes_of(NULL, 0), limit, done_out);
+    return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
 enum err lmdb_range_reset(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out)
@@ -804,4 +822,5 @@ void lmdb_write_free(struct kv_write *write)
     free(write->ranges);
     free(write->touched);
     free(write->changes.at);
+    decompressor_deinit(&write->decompressor);
 }

@@ -3,11 +3,12 @@
 
 #include "base/hash.h"
 #include "cluster/node/node.h"
+#include "storage/marker.h"
 
 /* The keys of GC tasks (*chores*), in NODE_CHORE_BUCKETS (docs/formats/collections.md). The results borrow from
  * `at`. */
 
-enum { DELETED_KEY_SIZE = VALUE_ID_SIZE + 8, FIELD_EXPIRY_KEY_SIZE = 2 + 16 };
+enum { DELETED_KEY_SIZE = VALUE_ID_SIZE + 8 };
 
 /* The flags of the GC task for a sorted set with stale members. Releases before LEVEL_BULK would misread that set. */
 enum { CHORE_PURGES = TYPE_ZSET };

@@ -52,17 +52,58 @@ static bool remove_field_expiry(
         txn_add_effect(node, &effect, 0) != NULL;
 }
 
-static bool reads_old_value(struct node *node, uint16_t range, uint16_t bucket)
+/* A key that a write is about to replace. */
+struct overwrite {
+    uint16_t range, bucket;
+    struct bytes key;
+    uint8_t flags; /* of the new value */
+    bool prefetches; /* a marker that is not in memory is requested, and counts as absent */
+};
+
+enum old_record {
+    OLD_PLAIN, /* in a memtable: it is absent, or has the flags of a plain string */
+    OLD_UNMARKED, /* absent, or in the store without a marker */
+    OLD_TO_READ,
+};
+
+/* Looks for the key or for its chore, without reading the store's values. */
+static enum old_record look_for(
+    struct node *node, const struct overwrite *write, uint16_t bucket, struct bytes name)
 {
-    return has_hidden(node, range, bucket, NODE_PART_BUCKETS) ||
-        has_hidden(node, range, bucket, NODE_CHORE_BUCKETS);
+    uint8_t at[KEY_SIZE_MAX_STORED], flags;
+    struct engine *engine = node->host.engine;
+    uint16_t range = write->range;
+    if (read_is_changing(node, range, bucket, name)) return OLD_TO_READ;
+    struct bytes stored = effect_stored_key(at, node_stored_bucket(node, range, bucket), name);
+    if (engine_peek(engine, range, stored, &flags))
+        return flags == TYPE_STRING ? OLD_PLAIN : OLD_TO_READ;
+    if (write->prefetches && engine_prefetch_marker(engine, range, stored, write->key))
+        return OLD_UNMARKED;
+    return engine_may_have_marker(engine, range, stored, write->key) ? OLD_TO_READ : OLD_UNMARKED;
+}
+
+/* False only if the key has neither pages nor a chore for expiring fields. */
+static bool reads_old_value(struct node *node, const struct overwrite *write)
+{
+    uint8_t at[FIELD_EXPIRY_KEY_SIZE];
+    bool has_chores = has_hidden(node, write->range, write->bucket, NODE_CHORE_BUCKETS);
+    if (!has_chores && !has_hidden(node, write->range, write->bucket, NODE_PART_BUCKETS))
+        return false;
+    if (type_is_collection(value_type(write->flags)))
+        return true; /* its command has just read it */
+    enum old_record old = look_for(node, write, write->bucket, write->key);
+    if (old != OLD_UNMARKED || !has_chores) return old == OLD_TO_READ;
+    return look_for(node, write, NODE_CHORE_BUCKETS + write->bucket,
+               chore_field_expiry_key(node, write->bucket, write->key, at)) != OLD_UNMARKED;
 }
 
 void node_prefetch_overwrite(struct node *node, uint16_t bucket, struct bytes key)
 {
-    if (!node_is_cold(node)) return;
+    if (!node_is_cold(node) || key.size > KEY_SIZE_MAX) return;
     uint16_t range = node_range_of(node, bucket, key);
-    if (node_serves(node, range) && reads_old_value(node, range, bucket))
+    struct overwrite write = {.range = range, .bucket = bucket, .key = key, .prefetches = true};
+    if (node_serves(node, range) &&
+        (use_concerns(node, group_of(&node->host, range), bucket) || reads_old_value(node, &write)))
         node_prefetch_add(node, bucket, key, true);
 }
 
@@ -72,7 +113,11 @@ static uint8_t *replace(struct node *node, struct effect *effect, struct bytes b
 {
     struct value old;
     uint16_t range = effect->range, bucket = effect->bucket;
-    bool found = reads_old_value(node, range, bucket) &&
+    struct overwrite write = {.range = range,
+        .bucket = bucket,
+        .key = effect->key,
+        .flags = effect->kind == EFFECT_PUT ? effect->flags : TYPE_STRING};
+    bool found = reads_old_value(node, &write) &&
         read_with_expired(node, NODE_PENDING, range, bucket, effect->key, &old) == OK;
     bool lost = found && (old.flags & VALUE_LARGE) != 0 && old.bytes.size >= VALUE_ID_SIZE;
     if (lost && (effect->flags & VALUE_LARGE) != 0)
