@@ -10,10 +10,17 @@ enum {
     MANY_ARGUMENTS = 256, /* such a command finds out by itself whether the store is cold */
 };
 
+/* Other commands look at the key that they overwrite: PUT, for example, says whether it has created it. */
+static bool overwrites_unread(const struct command *command, uint8_t access)
+{
+    return access == ACCESS_OVERWRITE && !command_has(command, COMMAND_VERSIONED) &&
+        strcmp(command->group, "string") == 0;
+}
+
 /* A command such as SET reads its key only for options. EX, PX, EXAT and PXAT alone need no read. */
 static bool reads_its_key(const struct command *command, uint32_t argc, const struct bytes *argv)
 {
-    if (command->find_keys == NULL) return command->specs[0].access != ACCESS_OVERWRITE;
+    if (command->find_keys == NULL) return !overwrites_unread(command, command->specs[0].access);
     uint32_t first = (uint32_t)abs(command->arity);
     bool only_expires =
         argc == first + 2 && argv[first].size > 0 && strchr("EePp", argv[first].at[0]) != NULL;
@@ -48,7 +55,7 @@ static inline void add_keys(struct op_host *host, struct leaf_batch *leaves, uin
     if (!command_keys(command, argc, argv, &keys)) return;
     uint32_t most = argc > MANY_ARGUMENTS ? MANY_ARGUMENTS : KEYS_MAX;
     for (uint32_t i = 0; i < keys.count && (i < most || node_is_cold(node)); i++) {
-        bool reads = key_list_access(&keys, i) != ACCESS_OVERWRITE;
+        bool reads = !overwrites_unread(command, key_list_access(&keys, i));
         add_key(node, bucket, key_list_at(&keys, i), reads, is_certain);
     }
 }

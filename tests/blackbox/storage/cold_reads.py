@@ -68,6 +68,8 @@ def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
     client = node.client()
     unread = iter(sorted(range(KEYS), key=lambda i: i * 7919 % KEYS))
 
+    payload = client.must("DUMP", "%0200d" % 0)
+
     def each(is_right: Callable[[int], bool]) -> Callable[[], bool]:
         return lambda: all(map(is_right, itertools.islice(unread, ROUND)))
 
@@ -84,6 +86,8 @@ def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
     return {
         "GET": each(lambda i: client.must("GET", f"k{i}") == value(i)),
         "HTTP": each(lambda i: node.http("GET", f"/kv/k{i}")[2] == value(i)),
+        "PUT": each(lambda i: node.http("PUT", f"/kv/k{i}", b"new")[0] == 204),
+        "RESTORE": each(lambda i: client.cmd("RESTORE", f"k{i}", 0, payload).word == "BUSYKEY"),
         "a pipeline with writes": pipeline,
         "EXEC": each(lambda i: client.pipeline([("MULTI",), ("GETDEL", f"k{i}"), ("EXEC",)])[-1] == [value(i)]),
         "a script": each(lambda i: client.must("EVAL", "return redis.call('get', KEYS[1])", 1, f"k{i}") == value(i)),
