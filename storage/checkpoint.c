@@ -141,11 +141,6 @@ enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_
         .clearing = {.kv = config->kv, .table = config->table, .journal = config->journal},
         .preparer = {.ops = config->ops, .kv = config->kv, .background = config->background}};
     ASSERT(config->chunk_puts > 0);
-    checkpoint->marking = (struct marking){.ops = config->ops,
-        .kv = config->kv,
-        .clock = config->clock,
-        .ranges = config->table->ranges,
-        .visits = config->chunk_puts};
     checkpoint->room_ahead = ROOM_AHEAD;
     if (config->starts_small && config->ops->reserve != NULL) {
         struct kv_stats stats;
@@ -503,8 +498,15 @@ static void pause_after_step(struct checkpoint *checkpoint, uint64_t began_ns)
 
 void checkpoint_allow_marking(struct checkpoint *checkpoint)
 {
+    const struct checkpoint_config *config = &checkpoint->config;
+    if (checkpoint->may_mark) return;
     thread_lock(&checkpoint->thread);
     checkpoint->may_mark = true;
+    checkpoint->marking = (struct marking){.ops = config->ops,
+        .kv = config->kv,
+        .clock = config->clock,
+        .ranges = config->table->ranges,
+        .visits = config->chunk_puts};
     thread_wake(&checkpoint->thread);
     thread_unlock(&checkpoint->thread);
 }

@@ -71,7 +71,7 @@ struct checkpoint {
     uint32_t repeats; /* of the last step; the worker's alone */
     bool tight; /* a step of this job found no room; the worker's alone */
 
-    bool may_mark; /* under the lock */
+    bool may_mark; /* written by the owner, under the lock */
     struct marking marking; /* has a quarter of the worker's time until it is done */
     uint64_t marking_due_ns; /* the worker's alone */
     bool marking_has_failed; /* likewise */

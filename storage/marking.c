@@ -86,7 +86,7 @@ static bool is_over(struct step *step)
 }
 
 /* ERR_NOT_FOUND: the range has ended. OK: the step has. */
-static enum err walk_range(struct step *step, void *cursor)
+static enum err list_range(struct step *step, void *cursor)
 {
     const struct kv_ops *ops = step->marking->ops;
     struct marking_position *next = &step->next;
@@ -132,7 +132,7 @@ static enum err walk(struct step *step)
         err = ops->cursor_open(read, (uint16_t)step->next.range, &cursor);
         if (err != OK) break;
         if (ops->cursor_skim != NULL) ops->cursor_skim(cursor, VALUE_MAX);
-        err = walk_range(step, cursor);
+        err = list_range(step, cursor);
         ops->cursor_close(cursor);
         step->next.range += err == ERR_NOT_FOUND;
         if (err == ERR_NOT_FOUND) step->next.key_size = 0;

@@ -10,7 +10,6 @@ from backups.regroup_backup import FAR, back_up, metric, restored_folder, set_la
 from cluster import Cluster  # noqa: E402
 from lib import DURAMEN, Client, Node, check, eventually, labels, main, run, temp_folder  # noqa: E402
 from released import PREVIOUS, released  # noqa: E402
-from replication.cluster_damage import replace  # noqa: E402
 from storage.cold_reads import page_out  # noqa: E402
 
 TEST_LABELS = ["disk"]
@@ -66,19 +65,20 @@ def pages_read(node: Node) -> int:
 
 
 def check_plain_writes(node: Node, keys: int) -> None:
-    """Each kind of write goes to 200 leaves of the store."""
+    """Each kind of write goes to 200 leaves of the store, with new keys, which the row cache cannot have."""
     client = node.client()
     writes = {
         "SET": lambda key: client.must("SET", key, 1),
         "SETEX": lambda key: client.must("SETEX", key, 10000, 1),
         "MSET": lambda key: client.must("MSET", key, 1, key + "!", 2),
-        "PUT": lambda key: check(node.http("PUT", "/kv/" + key, b"1")[0] < 300),
+        "SET PX": lambda key: client.must("SET", key, 1, "PX", 10**7),
+        "EXEC": lambda key: client.must_all([("MULTI",), ("SET", key, 1), ("EXEC",)]),
     }
     for first, (kind, write) in enumerate(writes.items()):
         page_out(node)
         before = pages_read(node)
         for i in range(first, keys, keys // 200):
-            write(f"k{i}")
+            write(f"k{i}{kind}")
         check(pages_read(node) - before < 40, kind, "has read", pages_read(node) - before, "pages")
 
 
@@ -178,7 +178,10 @@ def test_an_upgrade_with_a_failover_and_a_new_replica() -> None:
         survivor = next(node for node in cluster if node is not leader)
         cluster.wait_writable(survivor)
         add_owners(survivor.client(), "after ")
-        replace(cluster, leader)
+        leader.wipe()
+        eventually(lambda: survivor.run("member", "replace", leader.name).code == 0, what="member replace")
+        leader.member, leader.join = False, [survivor.peer]
+        leader.start()
         cluster.settle()
         for node in cluster:
             to_store(node)
