@@ -97,6 +97,7 @@ struct engine {
     struct checkpoint checkpoint;
     struct expiry_journal journal;
     bool has_all_markers; /* in `read`; false also before that is looked up */
+    uint64_t marker_hits; /* prefetches of markers since one has needed the disk */
     struct scrub scrub;
     struct orphans orphans;
     struct compaction compaction;

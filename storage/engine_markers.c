@@ -27,6 +27,11 @@ bool engine_may_have_marker(
 bool engine_prefetch_marker(
     struct engine *engine, uint16_t range, struct bytes key, struct bytes owner)
 {
+    /* A probe costs more than the search, and the index is mostly in memory. Then samples are enough. */
+    enum { HITS = 256, SAMPLE_EVERY = 31 };
+    if (++engine->marker_hits > HITS && engine->marker_hits % SAMPLE_EVERY != 0) return false;
     struct marker marker = marker_of(range, key, owner);
-    return engine_prefetch_place(engine, KV_MARKER_INDEX, marker_bytes(&marker));
+    bool waits = engine_prefetch_place(engine, KV_MARKER_INDEX, marker_bytes(&marker));
+    if (waits) engine->marker_hits = 0;
+    return waits;
 }
