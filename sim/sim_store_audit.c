@@ -109,11 +109,14 @@ struct marker_audit sim_audit_markers(struct engine *engine, uint16_t range)
         if (owner.at == NULL) continue;
         bool has_marker = sim_kv.has_marker(read, range, key, owner) == OK;
         audit.sound += has_marker;
-        audit.missing += is_complete && !has_marker;
-        audit.awaited += !is_complete && !has_marker;
+        if (has_marker) continue;
+        bool is_awaited = !is_complete && engine_may_have_marker(engine, range, key, owner);
+        audit.awaited += is_awaited;
+        audit.missing += !is_awaited;
     }
     if (err == ERR_NOT_FOUND) audit.leaked = sim_kv_markers(read, range) - audit.sound;
     sim_kv.cursor_close(cursor);
     sim_kv.read_end(read);
+    engine_read_done(engine);
     return audit;
 }

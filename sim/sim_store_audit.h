@@ -24,7 +24,8 @@ void sim_verify_store(struct sim_client *client, struct engine *engine, uint32_t
 /* Compares the markers that the store has for a range with its records. */
 struct marker_audit {
     uint64_t sound, missing, leaked;
-    uint64_t awaited; /* absent while the store is still being marked */
+    uint64_t
+        awaited; /* absent while the store is still being marked, and a write would read the old value */
 };
 struct marker_audit sim_audit_markers(struct engine *engine, uint16_t range);
 

@@ -248,7 +248,7 @@ bool engine_peek(const struct engine *engine, uint16_t range, struct bytes key, 
 /* As kv_ops.has_marker(), for a key that no memtable knows. True also while markers are missing or cannot be read. */
 bool engine_may_have_marker(
     struct engine *engine, uint16_t range, struct bytes key, struct bytes owner);
-/* Returns whether that is found to wait for the disk. If so, engine_prefetch() returns the read that is started for it. */
+/* Returns whether that is found to need the disk. If so, it starts the read, which engine_prefetch() returns. */
 bool engine_prefetch_marker(
     struct engine *engine, uint16_t range, struct bytes key, struct bytes owner);
 /* Calls each() for up to `limit` keys that exist and expired at or before `until` (ms since 1970). Looks at a bounded

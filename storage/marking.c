@@ -156,8 +156,9 @@ enum err marking_step(struct marking *marking)
     TRY(err);
     marking->next = step.next;
     marking->is_done = ends;
-    if (++marking->steps > 1 && ends)
+    if (++marking->steps > 1 && ends) {
         log_info("the store's index of large values is complete", "steps=%llu",
             (unsigned long long)marking->steps);
+    }
     return OK;
 }

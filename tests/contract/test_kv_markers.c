@@ -16,8 +16,7 @@
 
 enum { RANGES = 3, BUCKETS = 5, NAMES = 120, LARGE_LIST = TYPE_LIST | VALUE_LARGE };
 
-static const uint16_t buckets[BUCKETS] = {
-    0, NODE_PART_BUCKETS, NODE_CHORE_BUCKETS, NODE_STAGED, NODE_STAGED + NODE_CHORE_BUCKETS};
+static uint16_t buckets[BUCKETS] = {NODE_KEY_BUCKETS, NODE_PART_BUCKETS, NODE_CHORE_BUCKETS};
 
 struct place {
     uint16_t range;
@@ -51,6 +50,8 @@ static void store_open(void)
 
 static void store_setup(const struct kv_ops *ops)
 {
+    buckets[3] = stored_flip(NODE_KEY_BUCKETS);
+    buckets[4] = stored_flip(NODE_CHORE_BUCKETS);
     store.ops = ops;
     if (ops == &sim_kv) {
         store.world = sim_kv_world_new();
