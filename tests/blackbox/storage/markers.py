@@ -95,6 +95,7 @@ def test_plain_writes_read_nothing() -> None:
         overwrite_all(node)
 
 
+@labels("long")
 def test_keys_that_came_in_other_ways() -> None:
     with Node(args=ARGS) as node:
         client = node.client()
@@ -129,7 +130,7 @@ def test_regrouped_and_restored_keys() -> None:
 
 @labels("long")
 def test_a_store_of_the_previous_release_converts() -> None:
-    """Also one that this release's command has restored from an upgraded node's backup."""
+    """So does one that the previous release's command has restored from an upgraded node's backup."""
     node = Node(args=ARGS, start=False)
     node.program = released(PREVIOUS)
     with node.start():
