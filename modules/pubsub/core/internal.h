@@ -170,6 +170,8 @@ bool record_take(struct pubsub *pubsub, struct link *link, struct bytes record);
 
 /* ---- modules/pubsub/core/link.c ---- */
 
+/* Returns whether this node has just started. It then waits for all members, also for those that it has not reached. */
+bool link_is_node_new(const struct pubsub *pubsub);
 /* Returns whether this node waits for the peer: it is reachable, and has not timed out. */
 bool link_is_awaited(const struct pubsub *pubsub, const struct link *link);
 /* Like link_is_awaited(), for publishers, which also wait as long as the peer is busy. */

@@ -52,6 +52,11 @@ static void progress(struct pubsub *pubsub, struct link *link)
     pubsub->refused = false;
 }
 
+bool link_is_node_new(const struct pubsub *pubsub)
+{
+    return now_ns(pubsub) - pubsub->began_ns < PATIENCE_NS;
+}
+
 bool link_is_awaited(const struct pubsub *pubsub, const struct link *link)
 {
     return link->reached &&
@@ -129,8 +134,7 @@ struct link *link_get(struct pubsub *pubsub, uint16_t number)
         link->number = (uint16_t)pubsub->links.count;
         link->own_id = pubsub->config.start << 32 | 1;
         /* a node that has just started is not yet connected to those that live */
-        link->reached = link->number != pubsub->config.self &&
-            now_ns(pubsub) - pubsub->began_ns < PATIENCE_NS &&
+        link->reached = link->number != pubsub->config.self && link_is_node_new(pubsub) &&
             pubsub->config.peer_state(pubsub->config.ctx, link->number) != PEER_NONE;
         link->heard_ns = now_ns(pubsub);
         forget(pubsub, link);

@@ -78,8 +78,8 @@ bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered
         return true;
     struct pubsub_position now = reached(sequence);
     bool is_wait = record->role == ORDER_AFTER || record->role == ORDER_SKIPPED;
-    if (record->role == ORDER_SKIPPED && now.epoch == 0) {
-        /* this node has just started, and those messages were not counted for it */
+    if (record->role == ORDER_SKIPPED && now.epoch == 0 && link_is_node_new(pubsub)) {
+        /* no SUBSCRIBE was answered before the leader knew of it, so nobody misses those messages */
         sequence->passed = sequence->delivered = awaited;
         sequence->given_up = end_of_term_before(awaited);
     } else if (record->role != ORDER_COPY && !is_wait) {

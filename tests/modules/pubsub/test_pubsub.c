@@ -483,6 +483,18 @@ Test(pubsub, a_new_node_takes_no_message_of_a_term_before_the_first_that_it_has_
     cr_assert_eq(three->gaps, 1);
 }
 
+Test(pubsub, a_node_that_has_never_heard_a_leader_delivers_the_copies_of_what_it_skipped)
+{
+    one->cut = true;
+    subscribe(restart(3), TOPIC_CHANNEL, "news");
+    turns(2000);
+    publish_at(one, ORDER_ORIGINAL, position_of(one, 1, 1));
+    publish_at(two, ORDER_COPY, position_of(one, 1, 1));
+    one->cut = false;
+    turns(3000);
+    cr_assert(three->got[0] == 1 && three->gaps == 0);
+}
+
 Test(pubsub, copies_replace_what_a_dead_leader_has_not_sent)
 {
     begin_first_term();
