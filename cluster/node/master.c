@@ -91,8 +91,12 @@ static bool has_doubt(const struct node *node)
 {
     const struct node_master_state *self = &node->master;
     uint16_t master = self->record.number;
-    /* after a start the table may be too old to have the cluster's level */
-    if (!uses_record(node)) return !node->membership.alone && !node_is_announced(node);
+    /* after a start or a stall the table may be too old to have the cluster's level */
+    if (!uses_record(node)) {
+        return !node->membership.alone &&
+            (!node_is_announced(node) ||
+                (self->stalled_ns != 0 && !has_passed(node, self->stalled_ns, NODE_MASTER_WAIT_MS)));
+    }
     return self->replied_ns == 0 || self->is_cut_off || wants_change(node) ||
         !member_is_connected(node, master) || master_is_gone(node, master);
 }
@@ -112,9 +116,9 @@ static void update(struct node *node)
     uint16_t own = node->config.number;
     bool was_cut_off = self->is_cut_off;
     self->is_cut_off = !node->membership.alone && is_cut_off(node);
-    if (self->updated_ns == 0 || has_passed(node, self->updated_ns, STALL_MS) ||
-        was_cut_off != self->is_cut_off)
-        doubt_anew(node);
+    bool has_stalled = self->updated_ns != 0 && has_passed(node, self->updated_ns, STALL_MS);
+    if (has_stalled) self->stalled_ns = node->host.now_ns;
+    if (self->updated_ns == 0 || has_stalled || was_cut_off != self->is_cut_off) doubt_anew(node);
     self->updated_ns = node->host.now_ns;
     bool is_recorded = uses_record(node);
     uint16_t master = is_recorded ? self->record.number : own;
@@ -148,7 +152,7 @@ struct node_master node_master(struct node *node)
     update(node);
     named = node->master.named;
     /* the process may have stalled since this turn began */
-    named.is_pending |= uses_record(node) &&
+    named.is_pending |= !node->membership.alone &&
         host_clock_ns(&node->host) - node->host.now_ns >= STALL_MS * MILLISECOND;
     return named;
 }

@@ -379,7 +379,7 @@ struct node_master_state {
     } record; /* the newest that this node knows */
     struct node_master named;
     uint64_t refused_epoch; /* this node wants another master than that of this epoch */
-    uint64_t updated_ns, asked_ns;
+    uint64_t updated_ns, stalled_ns, asked_ns;
     uint64_t doubt_ns; /* since when the record is in doubt; 0: it is not */
     uint64_t
         replied_ns; /* the leader's last reply; 0: none since the last start, stall or partition */
