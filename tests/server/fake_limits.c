@@ -197,3 +197,10 @@ void node_stays_add_buckets(const struct node *node, uint16_t range, struct buck
     (void)range;
     (void)set;
 }
+
+uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    const struct value *value, const struct value *old)
+{
+    (void)old;
+    return node_put_as(node, range, bucket, key, value);
+}
