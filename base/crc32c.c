@@ -4,6 +4,8 @@
 #include <string.h>
 #include <sys/auxv.h>
 
+#include "base/bytes.h"
+
 /* The instructions of SSE4.2 or ARMv8 where the processor has them (20 ns for a 132-byte record on x86-64), else
  * slicing by 8 (Kounavis, Berry 2005). */
 
@@ -27,8 +29,14 @@
 #define CRC_OF_1 __builtin_aarch64_crc32cb
 #endif
 
-static uint32_t table[8][256];
+/* An instruction takes three cycles, but one can begin in each. So three stretches of this many bytes are summed at
+ * once, and joined with `past_stretch`: what a byte of the sum becomes after a stretch of zeros. */
+enum { STRETCH = 128 };
+
+static uint32_t table[8][256], past_stretch[4][256];
 static bool has_instruction;
+
+static uint32_t crc_table(uint32_t crc, const uint8_t *at, size_t size);
 
 __attribute__((constructor)) static void crc32c_prepare(void)
 {
@@ -42,6 +50,9 @@ __attribute__((constructor)) static void crc32c_prepare(void)
         for (int i = 0; i < 256; i++)
             table[slice][i] = (table[slice - 1][i] >> 8) ^ table[0][table[slice - 1][i] & 0xff];
     }
+    static const uint8_t zeros[STRETCH];
+    for (uint32_t i = 0; i < 4 * 256; i++)
+        past_stretch[i / 256][i % 256] = crc_table(i % 256 << i / 256 * 8, zeros, STRETCH);
 #if defined(__x86_64__)
     has_instruction = __builtin_cpu_supports("sse4.2");
 #elif defined(__aarch64__)
@@ -50,10 +61,25 @@ __attribute__((constructor)) static void crc32c_prepare(void)
 }
 
 #ifdef CRC_TARGET
+static uint32_t pass_stretch(uint64_t crc)
+{
+    return past_stretch[0][crc & 0xff] ^ past_stretch[1][crc >> 8 & 0xff] ^
+        past_stretch[2][crc >> 16 & 0xff] ^ past_stretch[3][crc >> 24 & 0xff];
+}
+
 __attribute__((target(CRC_TARGET))) static uint32_t crc_instruction(
     uint32_t crc, const uint8_t *at, size_t size)
 {
     uint64_t wide = crc;
+    for (; size >= 3 * STRETCH; at += 3 * STRETCH, size -= 3 * STRETCH) {
+        uint64_t second = 0, third = 0;
+        for (size_t i = 0; i < STRETCH; i += 8) {
+            wide = CRC_OF_8(wide, load_u64(at + i));
+            second = CRC_OF_8(second, load_u64(at + STRETCH + i));
+            third = CRC_OF_8(third, load_u64(at + 2 * STRETCH + i));
+        }
+        wide = pass_stretch(pass_stretch(wide) ^ second) ^ third;
+    }
     while (size >= 8) {
         uint64_t word;
         memcpy(&word, at, 8);

@@ -35,13 +35,13 @@ static uint32_t slow(const uint8_t *at, size_t size)
 
 Test(crc32c, agrees_with_the_definition_at_any_size_and_alignment)
 {
-    uint8_t at[300];
+    uint8_t at[1200];
     struct prng prng;
     prng_init(&prng, 1);
     for (size_t i = 0; i < sizeof at; i++)
         at[i] = (uint8_t)prng_next(&prng);
     for (size_t start = 0; start < 9; start++) {
-        for (size_t size = 0; size < 280; size++)
+        for (size_t size = 0; size < 1180; size++)
             cr_assert_eq(crc32c(0, at + start, size), slow(at + start, size));
     }
 }
