@@ -13,8 +13,12 @@ uint64_t XXH3_64bits_withSeed_dispatch(const void *at, size_t size, uint64_t see
 uint64_t hash64(uint64_t seed, struct bytes bytes)
 {
 #ifdef HAVE_XXH_DISPATCH
-    if (bytes.size > XXH3_MIDSIZE_MAX)
-        return XXH3_64bits_withSeed_dispatch(bytes.at, bytes.size, seed);
+    if (bytes.size > XXH3_MIDSIZE_MAX) {
+        uint64_t hash = XXH3_64bits_withSeed_dispatch(bytes.at, bytes.size, seed);
+        /* the library leaves the upper halves of the vector registers in use, which slows all SSE code after it */
+        if (__builtin_cpu_supports("avx")) __asm__ volatile("vzeroupper");
+        return hash;
+    }
 #endif
     return XXH3_64bits_withSeed(bytes.at, bytes.size, seed);
 }
