@@ -96,7 +96,8 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     exec/call/crossings exec/call/disk_wait exec/dispatch/prefetch exec/call/leaf_hints cluster/node/affinity
     exec/call/mode exec/call/part_store exec/call/reply exec/call/run exec/call/strings exec/call/table exec/call/waiter exec/dispatch/dispatch
     exec/dispatch/execute exec/dispatch/locate exec/dispatch/pipeline exec/dispatch/route exec/dispatch/series exec/wire/wire
-    commands/hash commands/increment commands/list commands/string commands/zset server/core/clients server/core/share
+    commands/hash commands/increment commands/list commands/string commands/zset
+    commands/elements commands/keyspace commands/zset_combine resp/glob server/core/clients server/core/share
     server/observe/buckets server/redis/batch server/redis/conn server/redis/operations server/redis/session
     server/redis/session_input server/redis/session_memory server/redis/session_output)
   list(TRANSFORM way APPEND .c)

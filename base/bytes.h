@@ -164,4 +164,20 @@ static inline size_t round_up(size_t value, size_t unit)
     return (value + unit - 1) / unit * unit;
 }
 
+/* As bytes_compare(), without a call: for strings that are mostly short. */
+static inline int bytes_compare_short(struct bytes a, struct bytes b)
+{
+    size_t shared = a.size < b.size ? a.size : b.size, word = sizeof(uint64_t);
+    for (size_t at = 0; shared >= word; at += word) {
+        size_t from = at + word < shared ? at : shared - word;
+        uint64_t a_word = load_u64_be(a.at + from), b_word = load_u64_be(b.at + from);
+        if (a_word != b_word) return a_word < b_word ? -1 : 1;
+        if (from + word == shared) return (a.size > b.size) - (a.size < b.size);
+    }
+    for (size_t at = 0; at < shared; at++) {
+        if (a.at[at] != b.at[at]) return a.at[at] < b.at[at] ? -1 : 1;
+    }
+    return (a.size > b.size) - (a.size < b.size);
+}
+
 #endif

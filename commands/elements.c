@@ -31,13 +31,26 @@ bool distinct_init(struct distinct *distinct, struct call *call, uint64_t most)
     return true;
 }
 
-uint32_t distinct_index(struct distinct *distinct, struct bytes member)
+/* Returns the slot that has the member, or the free one for it. */
+static uint32_t slot_of(const struct distinct *distinct, struct bytes member)
 {
     uint32_t slot = (uint32_t)hash64(distinct->seed, member) & distinct->mask;
-    for (; distinct->slots[slot] != 0; slot = (slot + 1) & distinct->mask) {
-        uint32_t index = distinct->slots[slot] - 1;
-        if (bytes_equal(distinct->members[index], member)) return index;
-    }
+    while (distinct->slots[slot] != 0 &&
+        !bytes_equal(distinct->members[distinct->slots[slot] - 1], member))
+        slot = (slot + 1) & distinct->mask;
+    return slot;
+}
+
+uint32_t distinct_find(const struct distinct *distinct, struct bytes member)
+{
+    uint32_t slot = slot_of(distinct, member);
+    return distinct->slots[slot] != 0 ? distinct->slots[slot] - 1 : distinct->count;
+}
+
+uint32_t distinct_index(struct distinct *distinct, struct bytes member)
+{
+    uint32_t slot = slot_of(distinct, member);
+    if (distinct->slots[slot] != 0) return distinct->slots[slot] - 1;
     ASSERT(distinct->count <= distinct->mask / 2);
     distinct->members[distinct->count++] = member;
     distinct->slots[slot] = distinct->count;

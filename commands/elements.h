@@ -84,6 +84,8 @@ struct distinct {
 bool distinct_init(struct distinct *distinct, struct call *call, uint64_t most);
 /* Adds the member if it is new, and returns its index in `members`. */
 uint32_t distinct_index(struct distinct *distinct, struct bytes member);
+/* Returns its index in `members`, or `count` if it is not there. */
+uint32_t distinct_find(const struct distinct *distinct, struct bytes member);
 /* True: the member is new. */
 bool distinct_add(struct distinct *distinct, struct bytes member);
 

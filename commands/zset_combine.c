@@ -10,17 +10,28 @@
  * intersection then walks over the fewest members, and scores are added in the order, and so with the rounding, of
  * Redis.
  *
+ * An intersection or a difference walks over its first input, and looks for each member in the others. Large inputs are
+ * sorted by member, so two of similar size are merged. A small one is not, and goes into a hash table.
+ *
  * A result that is too large for that is made by a build. It gathers rows, sorts them by
  * member, merges those of one member, and sorts them by score. So both trees of the result are written in order. */
 
 enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX, AGGREGATE_COUNT };
+
+/* How the members of the first input are found in another. */
+enum lookup { FIND_UNDECIDED, FIND_BY_SEARCH, FIND_BY_MERGE, FIND_IN_TABLE };
 
 struct input {
     struct collection *collection;
     uint64_t count;
     double weight;
     uint32_t index; /* of its key among the arguments */
-    uint32_t slice; /* that has opened the collection */
+    uint32_t slice; /* that has opened the collection, and made the following */
+    enum lookup lookup;
+    bool has_next; /* FIND_BY_MERGE: the walk has not ended, and has come to `next` */
+    struct element next;
+    struct distinct table; /* FIND_IN_TABLE */
+    double *scores; /* of its members */
 };
 
 struct combination {
@@ -32,6 +43,7 @@ struct combination {
     bool with_scores;
     bool
         drops; /* a difference that walks over its other inputs, since searching them is more work */
+    bool ascends; /* the first input is walked in the order of members */
     int64_t limit; /* of a count; 0: none */
     struct input *inputs;
     uint32_t input_count;
@@ -59,7 +71,10 @@ static bool open_inputs(struct call *call, struct combination *all, uint32_t fir
     for (uint32_t i = 0; i < count; i++) {
         struct collection *collection = open_input(call, all, first + i);
         if (collection == NULL) return false;
-        all->inputs[i] = (struct input){collection, collection_count(collection), 1, first + i, 0};
+        all->inputs[i] = (struct input){.collection = collection,
+            .count = collection_count(collection),
+            .weight = 1,
+            .index = first + i};
         all->total += all->inputs[i].count;
     }
     all->drops = all->operation == DIFFERENCE && all->inputs[0].count * (count - 1) > all->total;
@@ -69,8 +84,11 @@ static bool open_inputs(struct call *call, struct combination *all, uint32_t fir
 /* A slice after the first opens only the inputs that it reads. */
 static bool reopen(struct call *call, const struct combination *all, struct input *input)
 {
-    if (input->slice != all->slice) input->collection = open_input(call, all, input->index);
-    input->slice = all->slice;
+    if (input->slice != all->slice) {
+        input->collection = open_input(call, all, input->index);
+        input->lookup = FIND_UNDECIDED;
+        input->slice = all->slice;
+    }
     return input->collection != NULL;
 }
 
@@ -166,6 +184,75 @@ static void unite(struct call *call, struct combination *all)
     all->count -= dropped;
 }
 
+/* A search costs as much as walking over so many members. */
+enum { WALKED_PER_SEARCH = 8 };
+
+static void walk_from(struct input *input, struct bytes member)
+{
+    collection_walk_from(input->collection, member, 0);
+    input->has_next = collection_next(input->collection, &input->next);
+}
+
+/* The members that are asked for must ascend. A long stretch without any of them is jumped over. */
+static bool merge_to(struct input *input, struct bytes member)
+{
+    for (uint32_t passed = 0; input->has_next; passed++) {
+        int order = bytes_compare_short(input->next.member, member);
+        if (order >= 0) return order == 0;
+        if (passed == 4 * WALKED_PER_SEARCH) {
+            walk_from(input, member);
+        } else {
+            input->has_next = collection_next(input->collection, &input->next);
+        }
+    }
+    return false;
+}
+
+static bool fill_table(struct call *call, const struct combination *all, struct input *input)
+{
+    struct element element;
+    input->scores = work_take(all->work, input->count * sizeof *input->scores);
+    if (!distinct_init(&input->table, call, input->count)) return false;
+    collection_walk(input->collection, 0, 0);
+    for (uint64_t i = 0; i < input->count && collection_next(input->collection, &element); i++)
+        input->scores[distinct_index(&input->table, element.member)] = element.score;
+    return true;
+}
+
+static enum lookup begin_lookups(
+    struct call *call, const struct combination *all, struct input *input, struct bytes member)
+{
+    enum { TABLE_FROM = 16 }; /* members of both inputs */
+    uint64_t asked = all->inputs[0].count;
+    if (collection_is_small(input->collection)) {
+        bool pays = asked >= TABLE_FROM && input->count >= TABLE_FROM;
+        return pays && fill_table(call, all, input) ? FIND_IN_TABLE : FIND_BY_SEARCH;
+    }
+    if (!all->ascends || input->count / WALKED_PER_SEARCH > asked ||
+        collection_has_stale(input->collection))
+        return FIND_BY_SEARCH;
+    walk_from(input, member);
+    return FIND_BY_MERGE;
+}
+
+/* Of *element_out only the score is valid. */
+static bool look_up(struct call *call, const struct combination *all, struct input *input,
+    struct bytes member, struct element *element_out)
+{
+    if (input->lookup == FIND_UNDECIDED) input->lookup = begin_lookups(call, all, input, member);
+    if (input->lookup == FIND_BY_SEARCH)
+        return collection_find(input->collection, member, element_out);
+    if (!work_spend(all->work, 1)) return false;
+    if (input->lookup == FIND_BY_MERGE) {
+        if (!merge_to(input, member)) return false;
+        element_out->score = input->next.score;
+        return true;
+    }
+    uint32_t index = distinct_find(&input->table, member);
+    if (index < input->table.count) element_out->score = input->scores[index];
+    return index < input->table.count;
+}
+
 /* A member of the first input is in the result, with *score. */
 static bool remains(
     struct call *call, const struct combination *all, struct bytes member, double *score)
@@ -173,7 +260,7 @@ static bool remains(
     struct element element;
     for (struct input *input = all->inputs + 1; input < all->inputs + all->input_count; input++) {
         if (!reopen(call, all, input)) return false;
-        bool found = collection_find(input->collection, member, &element);
+        bool found = look_up(call, all, input, member, &element);
         if (found != (all->operation == INTERSECTION) || work_error(all->work) != OK) return false;
         if (found) *score = aggregated(all->aggregate, *score, weighted(all, input, &element));
     }
@@ -186,8 +273,19 @@ static void sift(struct call *call, struct combination *all)
     struct element element;
     const struct input *first = &all->inputs[0];
     if (all->outcome != COUNTED && !make_room(all, first->count)) return;
-    collection_walk(first->collection, 0, 0);
-    for (uint64_t i = 0; i < first->count && collection_next(first->collection, &element); i++) {
+    /* a sorted set with stale members would take a search for each member */
+    bool is_set = collection_type(first->collection) == TYPE_SET;
+    all->ascends = all->ascends && !collection_has_stale(first->collection);
+    if (all->ascends && !is_set) {
+        collection_walk_from(first->collection, bytes_of("", 0), 0);
+    } else {
+        collection_walk(first->collection, 0, 0);
+    }
+    for (uint64_t i = 0; i < first->count; i++) {
+        if (!collection_next(first->collection, &element)) {
+            if (work_error(all->work) == OK) reply_unreadable(call, ERR_CORRUPT);
+            return;
+        }
         double score = zero_if_nan(weighted(all, first, &element));
         if (!remains(call, all, element.member, &score)) continue;
         if (all->outcome != COUNTED)
@@ -203,22 +301,34 @@ static int compare_inputs(const void *left, const void *right)
     return (a->index > b->index) - (a->index < b->index);
 }
 
+/* Integers have no leading zeros, so they need not be parsed. */
 static int compare_integers(const void *left, const void *right)
 {
-    int64_t first = 0, second = 0;
-    (void)bytes_integer(((const struct scored *)left)->member, &first);
-    (void)bytes_integer(((const struct scored *)right)->member, &second);
-    return (first > second) - (first < second);
+    struct bytes a = ((const struct scored *)left)->member;
+    struct bytes b = ((const struct scored *)right)->member;
+    int sign = a.at[0] == '-' ? -1 : 1;
+    if ((b.at[0] == '-') != (sign < 0)) return sign;
+    if (a.size != b.size) return a.size < b.size ? -sign : sign;
+    return sign < 0 ? bytes_compare(b, a) : bytes_compare(a, b);
+}
+
+/* Sorts the members if they are few, and all integers. */
+static void sort_integers(struct scored *members, uint64_t count)
+{
+    int64_t number = INT64_MIN;
+    bool are_integers = count <= SORTED_INTEGERS_MAX, are_sorted = true;
+    for (uint64_t i = 0; i < count && are_integers; i++) {
+        int64_t before = number;
+        are_integers = bytes_integer(members[i].member, &number);
+        are_sorted = are_sorted && before <= number;
+    }
+    if (are_integers && !are_sorted) qsort(members, count, sizeof *members, compare_integers);
 }
 
 void reply_members(struct call *call, struct scored *members, uint64_t count)
 {
     size_t mark = answer_size(&call->answer);
-    int64_t number;
-    bool sorted = count > 1 && count <= SORTED_INTEGERS_MAX;
-    for (uint64_t i = 0; i < count && sorted; i++)
-        sorted = bytes_integer(members[i].member, &number);
-    if (sorted) qsort(members, count, sizeof *members, compare_integers);
+    sort_integers(members, count);
     answer_set(&call->answer, count);
     for (uint64_t i = 0; i < count && !call_too_long(call, mark); i++)
         answer_bytes(&call->answer, members[i].member);
@@ -367,6 +477,7 @@ static void store_result(struct call *call, const struct combination *all)
 {
     struct collection *result = all->of_sets ? call_create(call, call->argv[1], TYPE_SET, 0)
                                              : zset_create(call, call->argv[1], all->count);
+    if (all->of_sets) sort_integers(all->members, all->count); /* so each is added at the end */
     for (size_t i = 0; result != NULL && i < all->count; i++) {
         if (all->of_sets) {
             (void)collection_put(result, &(struct element){.member = all->members[i].member});
@@ -386,6 +497,7 @@ static void combine(struct call *call, struct combination *all)
         !sort_within(
             all->work, all->inputs, all->input_count, sizeof *all->inputs, 0, compare_inputs))
         return;
+    all->ascends = !collection_is_small(all->inputs[0].collection);
     struct progress *built = call_build(call);
     bool twice = all->operation == UNION && (all->outcome == STORED || !all->of_sets);
     if (built != NULL && call->build != NULL) {
@@ -400,6 +512,7 @@ static void combine(struct call *call, struct combination *all)
         return;
     } else {
         (all->operation == UNION || all->drops ? unite : sift)(call, all);
+        if (call_has_failed(call)) return;
     }
     if (all->outcome == COUNTED) {
         answer_integer(&call->answer, (int64_t)all->count);

@@ -467,7 +467,9 @@ static uint32_t place_in_set(const struct page *leaf, struct bytes member)
 {
     int64_t number, other;
     uint32_t place = 0;
-    if (!bytes_integer(member, &number)) return leaf->count;
+    if (!bytes_integer(member, &number) || leaf->count == 0) return leaf->count;
+    const struct item *last = &leaf->items[leaf->count - 1];
+    if (last->whole && bytes_integer(last->member, &other) && other < number) return leaf->count;
     for (uint32_t i = 0; i < leaf->count; i++) {
         if (!leaf->items[i].whole || !bytes_integer(leaf->items[i].member, &other))
             return leaf->count;

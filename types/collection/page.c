@@ -274,10 +274,35 @@ void page_locate(struct work *work, struct page *page, uint32_t count)
     page->rest = bytes_of(at, (size_t)(end - at));
 }
 
+/* For a walk over a set or a sorted set: locates and decodes the next item in one step. False: it is no short member
+ * without a value, or is the last item, behind which the page must end. */
+static inline bool take_next_member(struct page *page, struct item *item)
+{
+    const uint8_t *at = page->rest.at;
+    if (page->located + 1 >= page->count || page->rest.size == 0 || (*at & (0x80 | FAR)) != 0)
+        return false;
+    bool numbered = (*at & NUMBERED) != 0;
+    size_t first = 1 + (numbered ? sizeof(double) : 0), end = first + (*at >> 2);
+    double number = 0;
+    if (end >= page->rest.size || at[end] != 0) return false;
+    if (numbered) memcpy(&number, at + 1, sizeof number);
+    if (isnan(number)) return false;
+    *item = (struct item){.member = bytes_of(at + first, end - first),
+        .number = number,
+        .value = bytes_of(at + end + 1, 0),
+        .numbered = numbered,
+        .whole = true};
+    page->rest = bytes_skip(page->rest, end + 1);
+    if (page->intact > page->located) page->intact = page->located;
+    page->places[page->located++].size = 0;
+    return true;
+}
+
 struct item *page_decode_item(struct work *work, struct page *page, uint32_t index)
 {
-    page_locate(work, page, index + 1);
     struct item *item = &page->items[index];
+    if (index == page->located && page->height == 0 && take_next_member(page, item)) return item;
+    page_locate(work, page, index + 1);
     if (page_has_decoded(page, index)) return item;
     struct bytes rest = bytes_at(page, page->places[index]);
     page->places[index].size = 0;
@@ -326,22 +351,6 @@ struct page *page_decode(struct work *work, struct bytes bytes)
 }
 
 /* ---- searching ---- */
-
-/* As bytes_compare(), without a call: members are short. */
-static inline int compare_members(struct bytes a, struct bytes b)
-{
-    size_t shared = a.size < b.size ? a.size : b.size, word = sizeof(uint64_t);
-    for (size_t at = 0; shared >= word; at += word) {
-        size_t from = at + word < shared ? at : shared - word;
-        uint64_t a_word = load_u64_be(a.at + from), b_word = load_u64_be(b.at + from);
-        if (a_word != b_word) return a_word < b_word ? -1 : 1;
-        if (from + word == shared) return (a.size > b.size) - (a.size < b.size);
-    }
-    for (size_t at = 0; at < shared; at++) {
-        if (a.at[at] != b.at[at]) return a.at[at] < b.at[at] ? -1 : 1;
-    }
-    return (a.size > b.size) - (a.size < b.size);
-}
 
 /* Locates items until one has a greater number than the key, and narrows the search by their numbers. The comparisons
  * are free while the CPU waits for each item's size, and it mispredicts one branch instead of every second. */
@@ -393,7 +402,7 @@ void page_search(struct work *work, struct page *page, struct page_search *searc
         bool by_number = search->ranked && key.number != search->number;
         if (!by_number && !key.whole) break;
         int order = by_number ? (key.number < search->number ? -1 : 1)
-                              : compare_members(key.member, search->member);
+                              : bytes_compare_short(key.member, search->member);
         search->equal = order == 0;
         if (order <= 0) low = order == 0 ? middle : middle + 1;
         if (order >= 0) high = middle;
