@@ -42,7 +42,7 @@ static void run_ttl(struct call *call)
 {
     uint32_t unit = call->command->variant;
     struct value value;
-    enum err found = call_get_any(call, call->argv[1], &value);
+    enum err found = call_get_header(call, call->argv[1], &value);
     if (found == ERR_REPLIED) return;
     int64_t answer = -1;
     if (found == ERR_NOT_FOUND) {
@@ -85,7 +85,8 @@ const struct command commands_expire[] = {
         "Set the expiration for a key as a UNIX timestamp",
         .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE},
     {"expiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "7.0.0", "O(1)",
-        "Get the expiration Unix timestamp for a key", .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE},
+        "Get the expiration Unix timestamp for a key", .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE,
+        .kind = KIND_HEADER},
     {"persist", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_persist, "key", "2.2.0",
         "O(size of the value)", "Remove the expiration from a key"},
     {"pexpire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
@@ -96,12 +97,14 @@ const struct command commands_expire[] = {
         "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
         .variant = EXPIRY_ABSOLUTE},
     {"pexpiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "7.0.0", "O(1)",
-        "Get the expiration Unix timestamp for a key in milliseconds", .variant = EXPIRY_ABSOLUTE},
+        "Get the expiration Unix timestamp for a key in milliseconds", .variant = EXPIRY_ABSOLUTE,
+        .kind = KIND_HEADER},
     {"pttl", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "2.6.0", "O(1)",
-        "Get the time to live for a key in milliseconds"},
+        "Get the time to live for a key in milliseconds", .kind = KIND_HEADER},
     {"time", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_SCRIPT, NO_KEYS, run_time, "", "2.6.0",
         "O(1)", "Return the current server time", .group = "server"},
     {"ttl", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "1.0.0", "O(1)",
-        "Get the time to live for a key in seconds", .variant = EXPIRY_SECONDS},
+        "Get the time to live for a key in seconds", .variant = EXPIRY_SECONDS,
+        .kind = KIND_HEADER},
     {.name = NULL},
 };

@@ -13,7 +13,7 @@ static void run_del(struct call *call)
     for (uint32_t i = 1; i < call->argc; i++) {
         struct value value;
         size_t mark = answer_size(&call->answer);
-        enum err found = call_get_any(call, call->argv[i], &value);
+        enum err found = call_get_header(call, call->argv[i], &value);
         /* a damaged value is the one thing left to do with which is deleting it */
         if (found == ERR_REPLIED) answer_back(&call->answer, mark);
         if (found == ERR_NOT_FOUND) continue;
@@ -29,7 +29,7 @@ static void run_exists(struct call *call)
     int64_t count = 0;
     for (uint32_t i = 1; i < call->argc; i++) {
         struct value value;
-        enum err found = call_get_any(call, call->argv[i], &value);
+        enum err found = call_get_header(call, call->argv[i], &value);
         if (found == ERR_REPLIED) return;
         if (found == OK) count++;
     }
@@ -39,7 +39,7 @@ static void run_exists(struct call *call)
 static void run_type(struct call *call)
 {
     struct value value;
-    enum err found = call_get_any(call, call->argv[1], &value);
+    enum err found = call_get_header(call, call->argv[1], &value);
     if (found == ERR_REPLIED) return;
     answer_status(&call->answer, found == OK ? type_name(value.flags) : "none");
 }
@@ -59,7 +59,7 @@ static void run_rename(struct call *call)
     }
     bool done = !bytes_equal(from, to);
     if (done && only_new) {
-        enum err taken = call_get_any(call, to, &other);
+        enum err taken = call_get_header(call, to, &other);
         if (taken == ERR_REPLIED) return;
         if (taken == OK) done = false;
     }
@@ -107,7 +107,7 @@ static void run_copy(struct call *call)
     bool copied = found == OK;
     call->bucket = target;
     if (copied && !replace) {
-        found = call_get_any(call, call->argv[2], &other);
+        found = call_get_header(call, call->argv[2], &other);
         copied = found == ERR_NOT_FOUND;
     }
     if (copied && !call_copy(call, source, call->argv[1], &value, call->argv[2]))
@@ -119,11 +119,14 @@ static void run_copy(struct call *call)
 
 /* OBJECT. Encodings are Redis's names for what the value looks like, not for how it is stored. */
 
-static void show_encoding(struct call *call, const struct value *value)
+static void show_encoding(struct call *call, struct value *value)
 {
     enum { EMBEDDED_MAX = 44 };
     int64_t number;
-    if (value->flags == PAGED_STRING) {
+    bool is_raw = value->flags == PAGED_STRING ||
+        (value->flags == TYPE_STRING && value->bytes.size > EMBEDDED_MAX);
+    if (!is_raw && !call_add_bytes(call, call->argv[2], value)) return;
+    if (is_raw) {
         answer_text(&call->answer, "raw");
     } else if (value->flags != TYPE_STRING && !call_has(call, MODE_COLLECTIONS)) {
         answer_text(&call->answer, "hashtable"); /* a set of a gossip bucket */
@@ -134,7 +137,7 @@ static void show_encoding(struct call *call, const struct value *value)
     } else if (bytes_integer(value->bytes, &number)) {
         answer_text(&call->answer, "int");
     } else {
-        answer_text(&call->answer, value->bytes.size <= EMBEDDED_MAX ? "embstr" : "raw");
+        answer_text(&call->answer, "embstr");
     }
 }
 
@@ -165,7 +168,7 @@ static void run_object(struct call *call)
 {
     struct value value;
     uint32_t subcommand = call->command->variant;
-    enum err found = call_get_any(call, call->argv[2], &value);
+    enum err found = call_get_header(call, call->argv[2], &value);
     if (found == ERR_NOT_FOUND) answer_null(&call->answer);
     if (found != OK) return;
     if (subcommand == OBJECT_ENCODING) show_encoding(call, &value);
@@ -192,9 +195,10 @@ const struct command commands_key[] = {
         "source target [DB bucket] [REPLACE]", "6.2.0", "O(size of the value)", "Copy a key",
         .check_permissions = check_copy},
     {"del", -2, COMMAND_WRITE | COMMAND_SPREADS | COMMAND_REMOVES | COMMAND_DELETES,
-        SPECS(KEY_RANGE(1, -1, WRITE)), run_del, "key...", "1.0.0", PER_KEY, "Delete a key"},
+        SPECS(KEY_RANGE(1, -1, WRITE)), run_del, "key...", "1.0.0", PER_KEY, "Delete a key",
+        .kind = KIND_HEADER},
     {"exists", -2, COMMAND_READ | COMMAND_FAST | COMMAND_SPREADS, SPECS(KEY_RANGE(1, -1, METADATA)),
-        run_exists, "key...", "1.0.0", PER_KEY, "Determine if a key exists"},
+        run_exists, "key...", "1.0.0", PER_KEY, "Determine if a key exists", .kind = KIND_HEADER},
     {CONTAINER_ROW("object", "2.2.3", "A container for object introspection commands")},
     {"object|encoding", 3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_object, "key", "2.2.3",
         "O(1)", "Inspect the internal encoding of an object", .variant = OBJECT_ENCODING},
@@ -212,11 +216,12 @@ const struct command commands_key[] = {
         "Rename a key, only if the new key does not exist", .variant = ONLY_NEW},
     {"touch", -2, COMMAND_READ | COMMAND_FAST | COMMAND_SPREADS, SPECS(KEY_RANGE(1, -1, METADATA)),
         run_exists, "key...", "3.2.1", PER_KEY,
-        "Return the number of those of the given keys that exist"},
+        "Return the number of those of the given keys that exist", .kind = KIND_HEADER},
     {"type", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_type, "key", "1.0.0", "O(1)",
-        "Determine the type stored at key"},
+        "Determine the type stored at key", .kind = KIND_HEADER},
     {"unlink", -2,
         COMMAND_WRITE | COMMAND_FAST | COMMAND_SPREADS | COMMAND_REMOVES | COMMAND_DELETES,
-        SPECS(KEY_RANGE(1, -1, WRITE)), run_del, "key...", "4.0.0", PER_KEY, "Delete a key"},
+        SPECS(KEY_RANGE(1, -1, WRITE)), run_del, "key...", "4.0.0", PER_KEY, "Delete a key",
+        .kind = KIND_HEADER},
     {.name = NULL},
 };

@@ -29,7 +29,8 @@ struct keys_walk {
     uint64_t matched;
     size_t stop_at; /* size of all output at which the walk ends */
     uint64_t work, work_max; /* of matching; likewise */
-    size_t bytes; /* read since the last look at the clock */
+    size_t visited;
+    bool sees_all, is_listed;
 };
 
 /* The range that has all keys of the bucket, which a transaction may use with several nodes, too; 0: none has. */
@@ -45,20 +46,18 @@ static bool is_enough(const struct keys_walk *walk)
 
 static bool keys_visit(void *ctx, struct bytes key, const struct value *value)
 {
-    enum { LOOK_BYTES = 16 << 10, VALUE_BYTES = 256 };
     struct keys_walk *walk = ctx;
     bool fits = (!walk->typed || value_type(value->flags) == walk->type) &&
-        sight_has_key(&walk->sight, key);
+        (walk->sees_all || sight_has_key(&walk->sight, key));
     if (fits && glob_match(walk->pattern, key, false, &walk->work)) {
         answer_bytes(&walk->call->answer, key);
         walk->matched++;
+        walk->is_listed = true;
     }
     if (is_enough(walk)) return false;
-    walk->bytes += VALUE_BYTES + value->bytes.size;
+    bool looks = walk_looks_at_clock(++walk->visited, value);
     /* pending keys come at the end, and all at once */
-    if (walk->bytes < LOOK_BYTES || walk->call->view == NODE_PENDING) return true;
-    walk->bytes = 0;
-    return op_in_time(walk->call->host);
+    return !looks || walk->call->view == NODE_PENDING || op_in_time(walk->call->host);
 }
 
 /* Visits so many entries, or as many as there is time for in this turn. */
@@ -67,6 +66,8 @@ static enum err walk_in_time(
 {
     struct call *call = walk->call;
     *done_out = false;
+    position->is_listed = &walk->is_listed;
+    walk->sees_all = sight_has_all_keys(&walk->sight);
     while (!*done_out && limit > 0 && !is_enough(walk)) {
         uint64_t count = limit < AT_ONCE ? limit : AT_ONCE;
         TRY(node_walk(
@@ -94,7 +95,7 @@ static void run_keys(struct call *call)
         keyspace_keys(call, call->argv[1]);
         return;
     }
-    struct node_position position = {.only_range = only_range(call)};
+    struct node_position position = {.only_range = only_range(call), .keys_only = true};
     bool done = false;
     struct keys_walk walk = {.call = call,
         .sight = sight_of(call->client, call->command, call->bucket),
@@ -171,7 +172,9 @@ static void run_scan(struct call *call)
     uint64_t cursor = scan.cursor;
     /* pages of COUNT keys would tell how many are out of sight */
     int64_t count = sifts ? (int64_t)sight_patience(call->host) / 8 : scan.count;
-    struct node_position position = {.only_range = only_range(call)};
+    struct node_position position = {.only_range = only_range(call),
+        .keys_only = true,
+        .unwanted_types = scan.typed ? ~(1u << scan.type) : 0};
     struct keys_walk walk = {.call = call,
         .sight = sight,
         .pattern = scan.pattern,

@@ -121,7 +121,7 @@ static void run_set(struct call *call)
 static void run_setnx(struct call *call)
 {
     struct value old;
-    enum err found = call_get_any(call, call->argv[1], &old);
+    enum err found = call_get_header(call, call->argv[1], &old);
     if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND && !put(call, "set", call->argv[1], call->argv[2], 0)) return;
     answer_integer(&call->answer, found == ERR_NOT_FOUND);
@@ -260,7 +260,7 @@ static bool put_pairs(
     struct value old;
     /* also for KEEPTTL: a damaged value must be found before the first write */
     for (uint32_t i = first; (options & (SET_NX | SET_XX | SET_KEEPTTL)) != 0 && i < end; i += 2) {
-        enum err found = call_get_any(call, call->argv[i], &old);
+        enum err found = call_get_header(call, call->argv[i], &old);
         if (found == ERR_REPLIED) return false;
         if ((options & (found == OK ? SET_NX : SET_XX)) != 0) {
             answer_integer(&call->answer, 0);
@@ -269,7 +269,7 @@ static bool put_pairs(
     }
     for (uint32_t i = first; i < end; i += 2) {
         if ((options & SET_KEEPTTL) != 0) {
-            enum err found = call_get_any(call, call->argv[i], &old);
+            enum err found = call_get_header(call, call->argv[i], &old);
             if (found == ERR_REPLIED) return false;
             expires_ms = found == OK ? old.expires_ms : 0;
         }
@@ -328,9 +328,8 @@ static void run_append(struct call *call)
 
 static void run_strlen(struct call *call)
 {
-    struct string string;
-    if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
-    answer_integer(&call->answer, (int64_t)string.size);
+    uint64_t size;
+    if (string_size_of(call, call->argv[1], &size)) answer_integer(&call->answer, (int64_t)size);
 }
 
 static void run_getrange(struct call *call)
@@ -466,7 +465,8 @@ const struct command commands_string[] = {
         "Set multiple keys to multiple values, with one expiration"},
     {"msetnx", -3, COMMAND_WRITE, SPECS(KEY_PAIRS(1, CREATE)), run_mset, "key value [key value]...",
         "1.0.1", "O(N) where N is the number of keys",
-        "Set multiple keys to multiple values, only if none of the keys exist", .variant = SET_NX},
+        "Set multiple keys to multiple values, only if none of the keys exist", .variant = SET_NX,
+        .kind = KIND_HEADER},
     {"psetex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key ms value", "2.6.0", "O(1)",
         "Set the value and expiration in milliseconds of a key"},
     {"set", -3, COMMAND_WRITE, ONE_KEY(READ_WRITE), run_set,
@@ -476,12 +476,12 @@ const struct command commands_string[] = {
     {"setex", 4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_setex, "key seconds value", "2.0.0", "O(1)",
         "Set the value and expiration of a key", .variant = EXPIRY_SECONDS},
     {"setnx", 3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(CREATE), run_setnx, "key value", "1.0.0",
-        "O(1)", "Set the value of a key, only if the key does not exist"},
+        "O(1)", "Set the value of a key, only if the key does not exist", .kind = KIND_HEADER},
     {"setrange", 4, COMMAND_WRITE, ONE_KEY(WRITE), run_setrange, "key offset value", "2.2.0",
         "O(size of the new value)",
         "Overwrite part of a string at key starting at the specified offset"},
     {"strlen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_strlen, "key", "2.2.0",
-        "O(1)", "Get the length of the value stored in a key"},
+        "O(1)", "Get the length of the value stored in a key", .kind = KIND_HEADER},
     {"substr", 4, COMMAND_READ, ONE_KEY(READ), run_getrange, "key first last", "1.0.0",
         "O(size of the part)", "Get a substring of the string stored at a key"},
     {.name = NULL},

@@ -45,6 +45,12 @@ static bool match(struct bytes pattern, struct bytes text, bool fold_case, uint3
     size_t after_star = 0, star_text = 0;
     bool star = false;
 
+    /* most patterns begin with plain text, and most keys differ from it */
+    for (; !fold_case && in_text < text.size && in_text < pattern.size; in_pattern = ++in_text) {
+        uint8_t token = pattern.at[in_text];
+        if (token == '*' || token == '?' || token == '[' || token == '\\') break;
+        if (++*steps > GLOB_STEPS_MAX || token != text.at[in_text]) return false;
+    }
     while (in_text < text.size) {
         if (++*steps > GLOB_STEPS_MAX) return false;
         bool matched = false;

@@ -36,6 +36,7 @@ struct sim_cursor {
     struct kv_read *read;
     struct sim_cursor *next;
     uint16_t range;
+    struct kv_skim skim;
     struct buffer plain;
     size_t name_size; /* 0: before the first */
     uint8_t name[NAME_MAX_BYTES];
@@ -156,8 +157,7 @@ static enum err sim_get(
     ASSERT(range < read->kv->ranges);
     if (key.size > KEY_MAX) return ERR_NOT_FOUND;
     const struct map_node *node = map_get(read->root, range, key);
-    if (node == NULL) return ERR_NOT_FOUND;
-    return decode_node(read, node, NULL, value_out);
+    return node == NULL ? ERR_NOT_FOUND : decode_node(read, node, NULL, value_out);
 }
 
 /* For a gate each key has a page of its own, which every commit moves, and no page is in memory. */
@@ -303,9 +303,7 @@ static enum err sim_cursor_open(struct kv_read *read, uint16_t range, void **cur
     ASSERT(range < read->kv->ranges);
     struct sim_cursor *cursor = calloc(1, sizeof *cursor);
     if (cursor == NULL) return ERR_NOMEM;
-    cursor->read = read;
-    cursor->range = range;
-    cursor->next = read->cursors;
+    *cursor = (struct sim_cursor){.read = read, .range = range, .next = read->cursors};
     read->cursors = cursor;
     *cursor_out = cursor;
     return OK;
@@ -317,9 +315,22 @@ static enum err cursor_stand(struct sim_cursor *cursor, const struct map_node *n
     if (node == NULL || space_of(node) != cursor->range) return ERR_NOT_FOUND;
     cursor->name_size = node->key_size;
     memcpy(cursor->name, node->data, node->key_size);
-    *key_out =
-        bytes_of(cursor->name + FRONT, cursor->name_size - FRONT); /* gone with the next move */
+    *key_out = bytes_of(cursor->name + FRONT, node->key_size - FRONT); /* gone with the next move */
+    if (kv_value_skim(&cursor->skim, sim_map_value(node), value_out)) return OK;
     return decode_node(cursor->read, node, &cursor->plain, value_out);
+}
+
+static void sim_cursor_skim(void *ctx, struct kv_skim skim)
+{
+    ((struct sim_cursor *)ctx)->skim = skim;
+}
+
+static enum err sim_cursor_check(void *ctx, size_t size)
+{
+    struct sim_cursor *cursor = ctx;
+    struct bytes key = bytes_of(cursor->name + FRONT, cursor->name_size - FRONT);
+    struct bytes bytes = sim_map_value(map_get(cursor->read->root, cursor->range, key));
+    return bytes.size > size ? OK : kv_value_decode(cursor->range, key, bytes, &(struct value){0});
 }
 
 static enum err sim_cursor_seek(
@@ -329,8 +340,7 @@ static enum err sim_cursor_seek(
     ASSERT(cursor->read->active);
     uint8_t name_at[NAME_MAX_BYTES];
     struct bytes name = name_of(name_at, cursor->range, from);
-    const struct map_node *node = sim_map_from(cursor->read->root, name, false);
-    return cursor_stand(cursor, node, key_out, value_out);
+    return cursor_stand(cursor, sim_map_from(cursor->read->root, name, false), key_out, value_out);
 }
 
 static enum err sim_cursor_next(void *ctx, struct bytes *key_out, struct value *value_out)
@@ -868,6 +878,8 @@ const struct kv_ops sim_kv = {
     .meta_get = sim_meta_get,
     .size = sim_size,
     .cursor_open = sim_cursor_open,
+    .cursor_skim = sim_cursor_skim,
+    .cursor_check = sim_cursor_check,
     .cursor_seek = sim_cursor_seek,
     .cursor_next = sim_cursor_next,
     .cursor_close = sim_cursor_close,

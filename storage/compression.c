@@ -346,7 +346,11 @@ enum err compression_unpack(const struct compression *compression,
     if (packed.size <= HEADER) return ERR_CORRUPT;
     const struct dictionary *dictionary = compression->dictionaries[packed.at[0]];
     if (dictionary == NULL || dictionary->tag != load_u16(packed.at + TAG_AT)) return ERR_CORRUPT;
-    if (decompressor->is_off) return OK;
+    if (decompressor->unpacks == UNPACK_NONE ||
+        (decompressor->unpacks == UNPACK_FOR_HEADER && !value_needs_bytes(value->flags))) {
+        value->bytes.size = plain_size(packed);
+        return OK;
+    }
     if (decompressor->context == NULL) decompressor->context = ZSTD_createDCtx();
     size_t size = plain_size(packed), frame_size = MAGIC_SIZE + packed.size - HEADER;
     uint8_t *frame = buffer_reserve(&decompressor->frame, frame_size);

@@ -41,9 +41,12 @@ int64_t compression_saving(const struct value *stored);
 
 /* ---- for readers ---- */
 
+/* Which values are decompressed. The others are checked as usual, and returned with their size and bytes.at NULL. */
+enum unpack { UNPACK_ALL, UNPACK_FOR_HEADER /* those with value_needs_bytes() */, UNPACK_NONE };
+
 /* Belongs to one reader, and is zeroed at first. */
 struct decompressor {
-    bool is_off; /* compressed values are checked as usual, but are returned without bytes */
+    enum unpack unpacks;
     ZSTD_DCtx *context;
     struct buffer frame;
     struct value_arena values;

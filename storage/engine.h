@@ -174,10 +174,17 @@ enum err engine_apply_entry(
  * clock. */
 enum err engine_get(
     struct engine *engine, uint16_t range, struct bytes key, struct value *value_out) MUST_CHECK;
+/* The same for a caller that needs only type, expiry, version and size: bytes.at may be NULL, unless
+ * value_needs_bytes(). The checksum is verified. */
+enum err engine_get_header(
+    struct engine *engine, uint16_t range, struct bytes key, struct value *value_out) MUST_CHECK;
 /* Prefetching makes the next reads and applies faster, and changes no result. engine_prefetch_add() notes a user's key
  * that is about to be read, or else to be written; engine_prefetch() ends the batch. */
 void engine_prefetch_add(
     struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool reads);
+/* Notes a key for engine_get_header(). */
+void engine_prefetch_header(
+    struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key);
 /* Notes the first keys of effects that are about to be applied. engine_apply_entry() itself prefetches effects of more
  * than ENGINE_READ_AHEAD bytes, since a few such entries push each other out of the CPU's caches. */
 enum { ENGINE_READ_AHEAD = 12 << 10 };
@@ -192,6 +199,9 @@ uint64_t engine_prefetch(struct engine *engine);
 /* The same for about `count` stored keys from `from` on, which a cursor will read. `tree` as in kv_ops.probe(). */
 uint64_t engine_prefetch_walk(
     struct engine *engine, uint32_t tree, struct bytes from, uint64_t count);
+/* The same for a cursor over keys, which reads only the first page of a value. */
+uint64_t engine_prefetch_keys(
+    struct engine *engine, uint16_t range, struct bytes from, uint64_t count);
 /* Returns a user's key of the bucket at random, as a place to start a walk: it need not exist. If a page on the way is
  * not in memory, that walk waits for it, and the same random numbers then lead further. It borrows like a value. */
 struct bytes engine_random_key(
@@ -232,6 +242,22 @@ enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes 
 enum err engine_cursor_next(
     struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out) MUST_CHECK;
 void engine_cursor_close(struct engine_cursor *cursor);
+
+/* A walk over keys decompresses nothing, and its caller must not use the bytes of values. The header of a large value
+ * is checked only if the caller would leave out the key because of it: */
+struct engine_keys {
+    int64_t now_ms; /* it has expired by then */
+    uint32_t unwanted_types; /* or has one of these types: a bit for each */
+    /* Small values are checked in any case, since the checksum also covers the key. If this is not NULL, only those for
+     * which each() sets it to true are. */
+    bool *is_listed;
+};
+/* As engine_scan() and engine_cursor_open(), which they are if `keys` is NULL. */
+enum err engine_scan_keys(struct engine *engine, uint16_t range, struct bytes from, bool after,
+    const struct engine_keys *keys,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
+enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct bytes from,
+    bool after, const struct engine_keys *keys, struct engine_cursor **cursor_out) MUST_CHECK;
 
 /* Number of keys of a bucket (expired ones not yet removed included), in all data ranges of this node, or in one:
  * exact if engine_settle() has returned true in this turn, else perhaps too high. */

@@ -67,7 +67,7 @@ struct prefetch {
         struct bytes key; /* in `stored` */
         uint32_t hash;
         uint16_t range;
-        bool reads;
+        bool reads, is_header;
         uint8_t stored[PREFETCH_KEY_MAX];
     } keys[KV_BATCH_MAX];
 };
@@ -198,8 +198,6 @@ enum err engine_patched(
 
 /* ---- engine_prefetch.c ---- */
 
-/* Returns 0, or a disk read that kv_ops.has() would have to wait for. */
-uint64_t engine_prefetch_header(struct engine *engine, uint16_t range, struct bytes key);
 /* Adds the pages on the way to a key to the batch of engine_prefetch(). Returns whether one waits for the disk. */
 bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes key);
 

@@ -219,7 +219,7 @@ static bool warm_range(struct engine *engine, uint16_t range, uint64_t until_ns)
     struct value value;
     void *cursor;
     if (ops->cursor_open(engine->read, range, &cursor) != OK) return false;
-    if (ops->cursor_skim != NULL) ops->cursor_skim(cursor, ROW_CACHE_ROW_MAX);
+    ops->cursor_skim(cursor, (struct kv_skim){.size = ROW_CACHE_ROW_MAX});
     enum err err = ops->cursor_seek(cursor, bytes_of(NULL, 0), &key, &value);
     for (uint64_t count = 0; err == OK; count++) {
         if (count % CLOCK_EVERY == 0 &&

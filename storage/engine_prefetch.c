@@ -77,6 +77,15 @@ void engine_prefetch_add(
     added->key = effect_stored_key(added->stored, bucket, key);
     added->range = range;
     added->reads = reads;
+    added->is_header = false;
+}
+
+void engine_prefetch_header(
+    struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key)
+{
+    struct prefetch *batch = &engine->prefetch;
+    engine_prefetch_add(engine, range, bucket, key, true);
+    if (key.size + 2 <= PREFETCH_KEY_MAX) batch->keys[batch->count - 1].is_header = true;
 }
 
 void engine_prefetch_effects(struct engine *engine, struct bytes effects)
@@ -137,9 +146,10 @@ uint64_t engine_prefetch_walk(
     return probe_store(engine, tree, from, count, UINT64_MAX);
 }
 
-uint64_t engine_prefetch_header(struct engine *engine, uint16_t range, struct bytes key)
+uint64_t engine_prefetch_keys(
+    struct engine *engine, uint16_t range, struct bytes from, uint64_t count)
 {
-    return probe_store(engine, range, key, 1, KV_PAGE_SIZE);
+    return probe_store(engine, range, from, count, KV_PAGE_SIZE);
 }
 
 bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes key)
@@ -185,15 +195,20 @@ static void load_rows(struct engine *engine, const struct prefetch_key *const *k
     if (count == KV_BATCH_MAX) engine_watch_faults(engine); /* many more may follow */
     bool is_cold = engine_is_cold(engine);
     if (count < (is_cold ? 1 : 2) || engine_reading(engine) != OK) return;
-    for (size_t i = 0; i < count; i++)
+    bool are_headers = true;
+    for (size_t i = 0; i < count; i++) {
         lookups[i] = (struct kv_lookup){.key = keys[i]->key, .range = keys[i]->range};
+        are_headers &= keys[i]->is_header;
+    }
     if (is_cold) engine->prefetch.now_ns = engine_now_ns(engine);
     size_t mark = engine_values(engine)->used;
+    engine->decompressor->unpacks = are_headers ? UNPACK_FOR_HEADER : UNPACK_ALL;
     engine->config.kv->get_batch(
         engine->read, lookups, count, is_cold ? &(struct kv_gate){admit, engine} : NULL);
+    engine->decompressor->unpacks = UNPACK_ALL;
     for (size_t i = 0; i < count; i++) {
         if (!lookups[i].found) continue;
-        row_cache_put(
+        (are_headers ? row_cache_put_header : row_cache_put)(
             &engine->cache, keys[i]->hash, keys[i]->range, keys[i]->key, &lookups[i].value);
     }
     value_arena_release(engine_values(engine), mark);
@@ -226,7 +241,9 @@ static void fetch_batch(struct engine *engine)
     prefetch_slots(engine, count);
     for (const struct prefetch_key *key = batch->keys; key < batch->keys + count; key++) {
         if (prefetch_layer(&engine->active, key) || !key->reads) continue;
-        if (!prefetch_layer(&engine->sealed, key) && !row_cache_prefetch(&engine->cache, key->hash))
+        if (prefetch_layer(&engine->sealed, key)) continue;
+        if (key->is_header ? !row_cache_prefetch_header(&engine->cache, key->hash)
+                           : !row_cache_prefetch(&engine->cache, key->hash))
             stored[stored_count++] = key;
     }
     load_rows(engine, stored, stored_count);

@@ -4,6 +4,7 @@
 #include "base/logger.h"
 #include "base/prng.h"
 #include "base/progress.h"
+#include "base/stored.h"
 #include "storage/engine_internal.h"
 
 /* Reading the layers as one: lookups, walks, numbers of keys, and which keys have expired. The newest layer that knows
@@ -13,6 +14,8 @@ enum {
     EXPIRED_VISITS = 1000, /* keys that one call of engine_expired() looks at */
     EXPIRED_AGAIN_MS = 10000, /* until a key that was handed out is looked at again */
     READS_AHEAD = 256, /* keys whose pages are requested together */
+    CHECKED_MAX = 256, /* stored bytes of a value whose checksum adds little to listing its key */
+    BYTES_PER_VISIT = 8 << 10, /* of an expired value, whose checksum is verified */
     SETTLE_NS = 2000000, /* of a turn, for finding out which keys are new */
 };
 
@@ -112,6 +115,27 @@ enum err engine_get(
     return engine_look_up(engine, range, key, true, value_out);
 }
 
+enum err engine_get_header(
+    struct engine *engine, uint16_t range, struct bytes key, struct value *value_out)
+{
+    enum memtable_found found = find_in_memory(engine, range, key, value_out);
+    if (found == MEMTABLE_GONE) return ERR_NOT_FOUND;
+    uint32_t hash = key_index_hash(engine->config.io->seed, range, key);
+    if (found == MEMTABLE_MISS) {
+        if (row_cache_get_header(&engine->cache, hash, range, key, value_out)) return OK;
+        TRY(engine_reading(engine));
+    }
+    engine->decompressor->unpacks = UNPACK_FOR_HEADER;
+    enum err err = found == MEMTABLE_VALUE
+        ? make_plain(engine, NULL, value_out)
+        : engine->config.kv->get(engine->read, range, key, value_out);
+    engine->decompressor->unpacks = UNPACK_ALL;
+    if (found == MEMTABLE_VALUE) return err;
+    if (err == OK) row_cache_put_header(&engine->cache, hash, range, key, value_out);
+    if (err == ERR_CORRUPT) damage_note(engine->damage, range, key);
+    return err;
+}
+
 bool engine_damaged(const struct engine *engine, size_t index, struct damage_place *place_out)
 {
     return damage_at(engine->damage, index, place_out);
@@ -143,6 +167,7 @@ struct engine_cursor {
     bool advance[LAYERS];
     struct memtable_entry entry[LAYERS];
     struct buffer plain;
+    enum unpack unpacks;
     uint16_t range;
     bool cleared; /* some layer in memory has cleared a bucket of the range */
     enum err store_error; /* OK, or ERR_CORRUPT for the store's current key */
@@ -174,8 +199,8 @@ static void advance_layer(struct engine_cursor *cursor, int layer, enum err *err
     }
 }
 
-enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes from, bool after,
-    struct engine_cursor **cursor_out)
+enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct bytes from,
+    bool after, const struct engine_keys *keys, struct engine_cursor **cursor_out)
 {
     TRY(engine_reading(engine));
     TRY(memtable_order(engine->active.memtable));
@@ -196,7 +221,14 @@ enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes 
         free(cursor);
         return err;
     }
+    if (keys != NULL) {
+        cursor->unpacks = UNPACK_NONE;
+        size_t checked = keys->is_listed != NULL ? 1 : CHECKED_MAX;
+        ops->cursor_skim(
+            cursor->store, (struct kv_skim){checked, keys->now_ms, keys->unwanted_types});
+    }
     struct memtable_entry *entry = &cursor->entry[STORE];
+    engine->decompressor->unpacks = cursor->unpacks;
     err = load_store(cursor, ops->cursor_seek(cursor->store, from, &entry->key, &entry->value));
     if (after) {
         for (int layer = 0; layer < LAYERS && err == OK; layer++) {
@@ -204,12 +236,19 @@ enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes 
                 advance_layer(cursor, layer, &err);
         }
     }
+    engine->decompressor->unpacks = UNPACK_ALL;
     if (err != OK) {
         engine_cursor_close(cursor);
         return err;
     }
     *cursor_out = cursor;
     return OK;
+}
+
+enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes from, bool after,
+    struct engine_cursor **cursor_out)
+{
+    return engine_cursor_open_keys(engine, range, from, after, NULL, cursor_out);
 }
 
 /* whether a newer layer's clearing of the key's bucket hides it */
@@ -270,11 +309,9 @@ static enum err next_of_store(
     return err;
 }
 
-enum err engine_cursor_next(
+static enum err next_of_layers(
     struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out)
 {
-    if (!cursor->have[0] && !cursor->have[1] && !cursor->cleared && cursor->advance[STORE])
-        return next_of_store(cursor, key_out, value_out);
     for (size_t skipped = 0;; progress_count(skipped++)) {
         enum err err = OK;
         for (int layer = 0; layer < LAYERS; layer++) {
@@ -298,6 +335,19 @@ enum err engine_cursor_next(
     }
 }
 
+enum err engine_cursor_next(
+    struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out)
+{
+    struct decompressor *decompressor = cursor->engine->decompressor;
+    decompressor->unpacks = cursor->unpacks;
+    enum err err =
+        !cursor->have[0] && !cursor->have[1] && !cursor->cleared && cursor->advance[STORE]
+        ? next_of_store(cursor, key_out, value_out)
+        : next_of_layers(cursor, key_out, value_out);
+    decompressor->unpacks = UNPACK_ALL;
+    return err;
+}
+
 void engine_cursor_close(struct engine_cursor *cursor)
 {
     cursor->engine->config.kv->cursor_close(cursor->store);
@@ -305,11 +355,24 @@ void engine_cursor_close(struct engine_cursor *cursor)
     free(cursor);
 }
 
-enum err engine_scan(struct engine *engine, uint16_t range, struct bytes from, bool after,
+/* For the key that the cursor has just returned. The store's cursor moves on only with the next. */
+static bool is_damaged(struct engine_cursor *cursor, struct bytes key)
+{
+    struct engine *engine = cursor->engine;
+    if (cursor->advance[0] || cursor->advance[1]) return false; /* it is from a memtable */
+    ASSERT(cursor->advance[STORE]);
+    if (engine->config.kv->cursor_check(cursor->store, CHECKED_MAX) == OK) return false;
+    damage_note(engine->damage, cursor->range, key);
+    return true;
+}
+
+enum err engine_scan_keys(struct engine *engine, uint16_t range, struct bytes from, bool after,
+    const struct engine_keys *keys,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
 {
     struct engine_cursor *cursor;
-    TRY(engine_cursor_open(engine, range, from, after, &cursor));
+    TRY(engine_cursor_open_keys(engine, range, from, after, keys, &cursor));
+    bool *is_listed = keys != NULL ? keys->is_listed : NULL;
     enum err damage = OK, err;
     for (size_t count = 0;; progress_count(count++)) {
         struct bytes key;
@@ -319,11 +382,23 @@ enum err engine_scan(struct engine *engine, uint16_t range, struct bytes from, b
             damage = err;
             continue;
         }
-        if (err != OK || !each(ctx, key, &value)) break;
+        if (err != OK) break;
+        bool goes_on = each(ctx, key, &value);
+        if (is_listed != NULL && *is_listed) {
+            *is_listed = false;
+            if (is_damaged(cursor, key)) damage = ERR_CORRUPT;
+        }
+        if (!goes_on) break;
     }
     engine_cursor_close(cursor);
     if (err != OK && err != ERR_NOT_FOUND) return err;
     return damage;
+}
+
+enum err engine_scan(struct engine *engine, uint16_t range, struct bytes from, bool after,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
+{
+    return engine_scan_keys(engine, range, from, after, NULL, each, ctx);
 }
 
 /* ---- counting ---- */
@@ -351,7 +426,7 @@ static bool await_backlog(struct engine *engine, const struct memtable *memtable
     for (size_t i = 1; i < backlog && i < READS_AHEAD; i++) {
         struct memtable_entry entry;
         uint64_t next = memtable_backlog_at(memtable, i, &entry)
-            ? engine_prefetch_header(engine, entry.range, entry.key)
+            ? engine_prefetch_keys(engine, entry.range, entry.key, 1)
             : 0;
         if (next > read) read = next;
     }
@@ -381,7 +456,7 @@ static bool settle(struct engine *engine, struct memtable *memtable, const struc
         if (engine->settle_until_ns == 0) engine->settle_until_ns = now + SETTLE_NS;
         bool late = now > engine->settle_until_ns;
         if ((late && may_wait) || engine_reading(engine) != OK) return false;
-        uint64_t read = may_wait ? engine_prefetch_header(engine, entry.range, entry.key) : 0;
+        uint64_t read = may_wait ? engine_prefetch_keys(engine, entry.range, entry.key, 1) : 0;
         if (read != 0 && (may_wait = await_backlog(engine, memtable, read))) return false;
         memtable_settle(memtable, &entry, exists_in(engine, older, &entry));
     }
@@ -525,6 +600,26 @@ static void plan_restart(struct engine *engine)
         engine->expiry_restart_ns = engine_now_ns(engine) + (uint64_t)EXPIRED_AGAIN_MS * 1000000u;
 }
 
+/* Whether the index is right about a key. An entry may be left over: who replaced a damaged value could not know what
+ * entry it had. A damaged value stays, but a record that is due is still reported, since that deletes nothing. */
+static bool is_expiry_of(
+    struct expired_walk *walk, uint16_t range, struct bytes key, int64_t expires_ms)
+{
+    struct engine *engine = walk->engine;
+    const struct kv_ops *ops = engine->config.kv;
+    struct value value = {0};
+    if (stored_plain(load_u16_be(key.at)) >= NODE_BUCKETS_DUE)
+        return ops->has(engine->read, range, key, &value.expires_ms) == OK &&
+            value.expires_ms == expires_ms;
+    engine->decompressor->unpacks = UNPACK_NONE;
+    enum err err = ops->get(engine->read, range, key, &value);
+    engine->decompressor->unpacks = UNPACK_ALL;
+    if (err == ERR_CORRUPT) damage_note(engine->damage, range, key);
+    size_t visits = value.bytes.size / BYTES_PER_VISIT;
+    walk->visits -= visits < walk->visits ? (uint32_t)visits : walk->visits;
+    return err == OK && value.expires_ms == expires_ms;
+}
+
 /* From the first key that is not in memory on, the walk only starts disk reads. The next call resumes at that key. */
 static bool expired_in_store(void *ctx, uint16_t range, struct bytes key, int64_t expires_ms)
 {
@@ -536,24 +631,20 @@ static bool expired_in_store(void *ctx, uint16_t range, struct bytes key, int64_
     }
     walk->visits--;
     struct value value;
-    if (range > engine->config.ranges) return true; /* the index has no checksums */
+    if (range > engine->config.ranges || key.size < 2) return true; /* the index has no checksums */
     if (find_in_memory(engine, range, key, &value) != MEMTABLE_MISS) return true;
     if (engine->config.leads != NULL && !engine->config.leads(engine->config.ctx, range)) {
         plan_restart(engine);
         return true;
     }
-    uint64_t read = engine_prefetch_header(engine, range, key);
+    uint64_t read = engine_prefetch_walk(engine, range, key, 1);
     if (read != 0 && engine->expiry_read == 0) {
         resume_at(engine, (struct kv_expiry){expires_ms, range, key});
         walk->visits = READS_AHEAD;
     }
     if (read > engine->expiry_read) engine->expiry_read = read;
     if (engine->expiry_read != 0) return true;
-    /* An entry may be left over: who replaced a damaged value could not know what entry it had. */
-    int64_t stored_ms = 0;
-    bool real = engine->config.kv->has(engine->read, range, key, &stored_ms) == OK &&
-        stored_ms == expires_ms;
-    if (!real) return true;
+    if (!is_expiry_of(walk, range, key, expires_ms)) return true;
     plan_restart(engine);
     hand_out_expired(walk, range, key);
     return true;

@@ -108,6 +108,14 @@ struct kv_ahead {
 };
 enum { KV_AHEAD_MAX = 1024, KV_EXPIRY_INDEX = UINT16_MAX + 1, KV_MARKER_INDEX };
 
+/* Which values a cursor skims: it returns their header unchecked, and no bytes. It still checks a value if the walk
+ * would leave out its key because of that header. */
+struct kv_skim {
+    size_t size; /* those with more stored bytes; 0: none */
+    int64_t now_ms; /* but not those that have expired by then */
+    uint32_t unwanted_types; /* nor those of these types: a bit for each */
+};
+
 struct kv_ops {
     const char *name;
     /* ERR_NOT_FOUND: there is none; ERR_GAP: it has all but the last range; ERR_MISMATCH: it is of a newer version */
@@ -176,9 +184,9 @@ struct kv_ops {
         void *cursor, struct bytes from, struct bytes *key_out, struct value *value_out);
     enum err (*cursor_next)(void *cursor, struct bytes *key_out, struct value *value_out);
     void (*cursor_close)(void *cursor);
-    /* From now on values of more than `size` bytes are not read: they are returned without bytes, with version and
-     * expiry unchecked. NULL: all are read. */
-    void (*cursor_skim)(void *cursor, size_t size);
+    void (*cursor_skim)(void *cursor, struct kv_skim skim);
+    /* Checks the entry that the cursor stands on after all, unless it has more than `size` stored bytes. */
+    enum err (*cursor_check)(void *cursor, size_t size);
 
     /* For a walk that got ERR_UNREADABLE at `key`: writes to `at` the higher key from which it can go on, after one
      * unreadable page or more. ERR_NOT_FOUND: nothing is left. NULL: there is no such error here. */
@@ -281,6 +289,8 @@ void kv_value_encode(uint8_t *at, uint16_t range, struct bytes key, const struct
 /* ERR_CORRUPT if the checksum or the shape is wrong. The result borrows from `stored`. */
 enum err kv_value_decode(
     uint16_t range, struct bytes key, struct bytes stored, struct value *value_out) MUST_CHECK;
+/* Returns the header, unchecked. False: the value is not to be skimmed, and needs kv_value_decode(). */
+bool kv_value_skim(const struct kv_skim *skim, struct bytes stored, struct value *value_out);
 /* Only the expiry, unchecked: for finding the index entry of a value that is overwritten. */
 int64_t kv_value_expires(struct bytes stored);
 /* Only the version, unchecked; 0 if there is none. */

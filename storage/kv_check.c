@@ -151,8 +151,7 @@ static void walk_range(struct walk *walk, uint16_t range)
         found(check, true, "range %u cannot be read", range);
         return;
     }
-    if (check->value_max != 0 && check->ops->cursor_skim != NULL)
-        check->ops->cursor_skim(cursor, check->value_max);
+    check->ops->cursor_skim(cursor, (struct kv_skim){.size = check->value_max});
     struct bytes key = {0};
     struct value value = {0};
     enum err err = check->ops->cursor_seek(cursor, bytes_of(NULL, 0), &key, &value);
@@ -245,16 +244,16 @@ enum err kv_check(struct kv_check *check)
             dictionaries);
     struct decompressor *decompressor = check->ops->decompressor(check->read);
     walk.has_markers = check->expiry && marking_is_complete(check->ops, check->read);
-    decompressor->is_off = check->visit == NULL && !walk.has_markers;
+    decompressor->unpacks = check->visit == NULL && !walk.has_markers ? UNPACK_NONE : UNPACK_ALL;
     for (uint32_t range = 0; range <= check->ranges && !walk.stopped; range++) {
         go_on(&walk, range);
         if (!walk.stopped) walk_range(&walk, (uint16_t)range);
     }
-    decompressor->is_off = true;
+    decompressor->unpacks = UNPACK_NONE;
     /* after a crash in a checkpoint, the index is exact only once a node has applied its journal */
     if (!walk.stopped && check->expiry && !expiry_journal_exists(check->ops, check->read))
         walk_expiry(&walk);
-    decompressor->is_off = false;
+    decompressor->unpacks = UNPACK_ALL;
     check->complete = !walk.stopped;
     if (check->findings > KV_CHECK_FINDINGS_MAX) {
         uint64_t more = check->findings - KV_CHECK_FINDINGS_MAX;

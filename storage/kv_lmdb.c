@@ -52,7 +52,8 @@ struct cursor {
     struct kv_read *read;
     MDB_val key; /* of the last one that was read; of size 0: none */
     uint8_t name[KEY_NAME_MAX]; /* that is looked for, among long keys */
-    size_t skim; /* values that are larger are not read; 0: all are */
+    struct kv_skim skim;
+    MDB_val stored; /* of the last one */
     struct buffer plain; /* the value that it stands on, if that is compressed */
     struct lmdb_walk walk;
     struct lmdb_long_walk *long_walk; /* NULL: it has met no long key yet */
@@ -535,11 +536,11 @@ static enum err lmdb_cursor_open(struct kv_read *read, uint16_t range, void **cu
 
 /* The checksum reads every byte, so a walk waits for memory. LMDB fills a page from its end: the
  * entries that follow lie below this one, mostly. Only a hint, to addresses that may be anything. */
-static void entry_prefetch(MDB_val key, MDB_val stored)
+static void entry_prefetch(MDB_val key, MDB_val stored, size_t skim)
 {
     enum { AHEAD = 4, LINE = 64, LARGE = 1024 };
     size_t size = key.mv_size + stored.mv_size;
-    if (size > LARGE) return;
+    if (size > LARGE || (skim != 0 && stored.mv_size > skim)) return;
     uintptr_t at = (uintptr_t)key.mv_data - AHEAD * size;
     for (size_t line = 0; line < 2 * size; line += LINE)
         prefetch_line((const void *)(at + line));
@@ -551,6 +552,16 @@ static bool begins_page(const uint8_t *key)
     enum { PAGE = 4096, FIRST = 16, NODE_FRONT = 8 };
     size_t offset = (uintptr_t)key % PAGE;
     return load_u16(key - offset + FIRST) + (size_t)NODE_FRONT == offset;
+}
+
+/* A walk that skims reads the front of each entry of a leaf, and then mostly the next page of the file. */
+static void leaf_prefetch(const uint8_t *key)
+{
+    enum { PAGE = 4096, LOWER = 12, FIRST = 16, NODES_MAX = 64 };
+    const uint8_t *page = key - (uintptr_t)key % PAGE;
+    for (size_t at = FIRST; at < load_u16(page + LOWER) && at < FIRST + 2 * NODES_MAX; at += 2)
+        prefetch_line(page + load_u16(page + at) + CACHE_LINE / 4);
+    prefetch_line(page + PAGE);
 }
 
 static __attribute__((noinline)) void go_on(struct cursor *cursor)
@@ -571,13 +582,12 @@ static inline __attribute__((always_inline)) enum err read_value(
     struct cursor *cursor, struct bytes name, MDB_val stored, struct value *value_out)
 {
     struct bytes bytes = bytes_of_val(stored);
-    bool whole = cursor->skim == 0 || bytes.size <= cursor->skim;
-    if (whole) value_ahead(stored);
-    enum err err = whole ? kv_value_decode(cursor->range, name, bytes, value_out) : OK;
-    if (whole && err == OK) err = lmdb_unpack(cursor->read, &cursor->plain, value_out);
-    if (!whole || err != OK) /* the front is on the value's first page */
-        *value_out = (struct value){
-            .version = kv_value_version(bytes), .expires_ms = whole ? 0 : kv_value_expires(bytes)};
+    cursor->stored = stored;
+    if (cursor->skim.size != 0 && kv_value_skim(&cursor->skim, bytes, value_out)) return OK;
+    value_ahead(stored);
+    enum err err = kv_value_decode(cursor->range, name, bytes, value_out);
+    if (err == OK) err = lmdb_unpack(cursor->read, &cursor->plain, value_out);
+    if (err != OK) *value_out = (struct value){.version = kv_value_version(bytes)};
     return err;
 }
 
@@ -594,9 +604,10 @@ static inline __attribute__((always_inline)) int read_entry(struct cursor *curso
     bool other_page = move != MDB_NEXT || begins_page(cursor->key.mv_data);
     if (other_page && check_order(before, cursor->key, move) != MDB_SUCCESS) return MDB_CORRUPTED;
     if (other_page && cursor->walk.next-- == 0) go_on(cursor);
+    if (other_page && cursor->skim.size != 0) leaf_prefetch(cursor->key.mv_data);
     if (lmdb_is_long(bytes_of_val(cursor->key))) return AT_LONG_NAME;
     cursor->arrived = true;
-    if (move == MDB_NEXT) entry_prefetch(cursor->key, stored);
+    if (move == MDB_NEXT) entry_prefetch(cursor->key, stored, cursor->skim.size);
     *key_out = bytes_of_val(cursor->key);
     *err_out = read_value(cursor, *key_out, stored, value_out);
     return MDB_SUCCESS;
@@ -687,9 +698,20 @@ static enum err lmdb_cursor_next(void *ctx, struct bytes *key_out, struct value 
     return code == MDB_SUCCESS ? err : cursor_failed(cursor, code);
 }
 
-static void lmdb_cursor_skim(void *ctx, size_t size)
+static void lmdb_cursor_skim(void *ctx, struct kv_skim skim)
 {
-    ((struct cursor *)ctx)->skim = size;
+    ((struct cursor *)ctx)->skim = skim;
+}
+
+static enum err lmdb_cursor_check(void *ctx, size_t size)
+{
+    struct cursor *cursor = ctx;
+    struct value value;
+    ASSERT(cursor->arrived);
+    if (cursor->stored.mv_size > size) return OK;
+    struct bytes name =
+        cursor->in_long ? bytes_of(cursor->name, KEY_NAME_MAX) : bytes_of_val(cursor->key);
+    return lmdb_decode(cursor->range, name, cursor->stored, &value);
 }
 
 static void lmdb_cursor_close(void *ctx)
@@ -1044,6 +1066,7 @@ const struct kv_ops kv_lmdb = {
     .cursor_next = lmdb_cursor_next,
     .cursor_close = lmdb_cursor_close,
     .cursor_skim = lmdb_cursor_skim,
+    .cursor_check = lmdb_cursor_check,
     .behind = lmdb_behind,
     .expired = lmdb_expired,
     .write_begin = lmdb_write_begin,

@@ -67,6 +67,18 @@ uint64_t kv_value_version(struct bytes stored)
     return load_u32(at) | (uint64_t)load_u16(at + 4) << 32;
 }
 
+bool kv_value_skim(const struct kv_skim *skim, struct bytes stored, struct value *value_out)
+{
+    if (skim->size == 0 || stored.size <= skim->size || stored.size < HEADER) return false;
+    int64_t expires_ms = kv_value_expires(stored);
+    uint8_t flags = stored.at[FLAGS], type = value_type(flags);
+    if (expires_ms != 0 && expires_ms <= skim->now_ms) return false;
+    if (type >= TYPE_COUNT || (skim->unwanted_types >> type & 1) != 0) return false;
+    *value_out = (struct value){
+        .expires_ms = expires_ms, .version = kv_value_version(stored), .flags = flags};
+    return true;
+}
+
 uint64_t kv_entry_sum(struct bytes key, uint64_t version)
 {
     return hash64(version, bytes_of(key.at, key.size < KV_KEY_HEAD ? key.size : KV_KEY_HEAD));

@@ -534,16 +534,30 @@ struct bytes lmdb_tree_random_key(const struct lmdb_pages *pages, const struct l
     struct bytes low, struct bytes high, struct prng *prng, const struct kv_gate *gate)
 {
     enum { LEAF_SLOTS = 160, BRANCH_SLOTS = 300 }; /* with the shortest keys and values */
+    /* Most descents start over, so the bounds are searched only in the pages that they cross, and once in each. */
+    struct edge {
+        uint64_t page;
+        unsigned index;
+    } lows[LMDB_DEPTH_MAX] = {0}, highs[LMDB_DEPTH_MAX] = {0};
     for (struct random_descent way = {.prng = prng}; random_descent_begin(&way);) {
         struct spot spot = root_of(tree);
+        bool at_low = true, at_high = true;
         for (unsigned level = 1, index; level < LMDB_DEPTH_MAX; level++) {
             const uint8_t *page =
                 admit(pages, gate, spot.leaf ? KV_FOR_GET : KV_BRANCH, spot.page, 1);
             if (page == NULL) return spot.low;
-            if (!random_descent_pick(&way, spot.leaf ? LEAF_SLOTS : BRANCH_SLOTS,
-                    child_for(page, low), child_for(page, high) + 1, &index) ||
+            if (at_low && lows[level].page != spot.page)
+                lows[level] = (struct edge){spot.page, child_for(page, low)};
+            if (at_high && highs[level].page != spot.page)
+                highs[level] = (struct edge){spot.page, child_for(page, high)};
+            unsigned first = at_low ? lows[level].index : 0;
+            unsigned end = at_high ? highs[level].index + 1 : node_count(page);
+            if (!random_descent_pick(
+                    &way, spot.leaf ? LEAF_SLOTS : BRANCH_SLOTS, first, end, &index) ||
                 !node_fits(&spot, page, index))
                 break;
+            at_low = at_low && index == first;
+            at_high = at_high && index + 1 == end;
             if (spot.leaf) return node_key(node_at(page, index));
             spot = child_of(&spot, page, index, level + 1 == tree->depth);
         }

@@ -125,13 +125,13 @@ static enum err walk(struct step *step)
     const struct kv_ops *ops = marking->ops;
     struct kv_read *read;
     TRY(ops->read_begin(marking->kv, &read));
-    ops->decompressor(read)->is_off = true;
+    ops->decompressor(read)->unpacks = UNPACK_NONE;
     enum err err = ERR_NOT_FOUND;
     while (err == ERR_NOT_FOUND && step->next.range < marking->ranges) {
         void *cursor;
         err = ops->cursor_open(read, (uint16_t)step->next.range, &cursor);
         if (err != OK) break;
-        if (ops->cursor_skim != NULL) ops->cursor_skim(cursor, VALUE_MAX);
+        ops->cursor_skim(cursor, (struct kv_skim){.size = VALUE_MAX});
         err = list_range(step, cursor);
         ops->cursor_close(cursor);
         step->next.range += err == ERR_NOT_FOUND;

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "storage/effect.h"
 #include "storage/tally.h"
 
 /* What was written since the last checkpoint, in memory, in key order: one B+tree per range
@@ -28,6 +29,13 @@ struct value {
         is_compressed; /* never in the result of a read of the engine or the store: storage/compression.h */
     bool was_compressed; /* the read has decompressed it */
 };
+
+/* A read of the header alone gives the bytes of such a value too: they say whether a hash has fields left, and which
+ * parts a large value owns. */
+static inline bool value_needs_bytes(uint8_t flags)
+{
+    return flags == TYPE_HASH || (flags & VALUE_LARGE) != 0;
+}
 
 struct memtable_entry {
     const void *record; /* the memtable's own */

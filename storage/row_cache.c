@@ -18,6 +18,9 @@ enum {
     CHUNKS_SMALL = 16, /* a cache may grow to so many even if most of its rows are dropped */
     DROPPED = 1, /* a position before every tail */
 };
+/* Changes the hash of a row that is only a header, so that no read of the value finds it. Both searches begin at the
+ * same slot. The row's value is the u32 size of the real one. */
+enum { HEADER_BIT = KEY_SEGMENT_SLOTS };
 /* Positions have 32 bits. When the head gets here, the cache starts empty again. */
 #define POSITION_END ((uint64_t)UINT32_MAX * UNIT)
 
@@ -122,6 +125,7 @@ void row_cache_clear(struct row_cache *cache)
     free(cache->chunks.at);
     memset(&cache->chunks, 0, sizeof cache->chunks);
     key_index_clear(&cache->index);
+    cache->has_headers = false;
     cache->tail = cache->head = chunk_size(cache);
 }
 
@@ -170,13 +174,19 @@ bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range,
     return false;
 }
 
+static bool fits(const struct row_cache *cache, struct bytes key, const struct value *value)
+{
+    size_t size = row_size(key.size, value->bytes.size);
+    size_t most = value->was_compressed ? UINT16_MAX : ROW_CACHE_ROW_MAX;
+    return size <= most && size <= chunk_size(cache);
+}
+
 void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
     const struct value *value)
 {
     size_t size = row_size(key.size, value->bytes.size);
     uint64_t end = chunks_end(cache);
-    size_t most = value->was_compressed ? UINT16_MAX : ROW_CACHE_ROW_MAX;
-    if (size > most || size > chunk_size(cache)) return;
+    if (!fits(cache, key, value)) return;
     if (cache->head + size > end && !add_chunk(cache, end)) return;
     if (!key_index_reserve(&cache->index, hash, (uint32_t)(cache->tail / UNIT))) return;
     /* the row lies within the last chunk, and its position fits into a slot */
@@ -196,7 +206,31 @@ void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struc
     cache->head += size;
 }
 
-void row_cache_drop(struct row_cache *cache, uint32_t hash)
+bool row_cache_get_header(const struct row_cache *cache, uint32_t hash, uint16_t range,
+    struct bytes key, struct value *value_out)
+{
+    if (row_cache_get(cache, hash, range, key, value_out)) return true;
+    if (!row_cache_get(cache, hash ^ HEADER_BIT, range, key, value_out)) return false;
+    ASSERT(value_out->bytes.size == sizeof(uint32_t) && !value_needs_bytes(value_out->flags));
+    value_out->bytes = bytes_of(NULL, load_u32(value_out->bytes.at));
+    return true;
+}
+
+void row_cache_put_header(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    const struct value *value)
+{
+    uint8_t size[sizeof(uint32_t)];
+    struct value row = *value;
+    if (!value_needs_bytes(value->flags) && (value->bytes.at == NULL || !fits(cache, key, value))) {
+        store_u32(size, (uint32_t)value->bytes.size);
+        row.bytes = bytes_of(size, sizeof size);
+        hash ^= HEADER_BIT;
+        cache->has_headers = true;
+    }
+    row_cache_put(cache, hash, range, key, &row);
+}
+
+static void drop_rows(struct row_cache *cache, uint32_t hash)
 {
     struct key_probe probe = key_index_probe(&cache->index, hash);
     for (uint64_t *slot; (slot = key_probe_next(&probe)) != NULL;) {
@@ -210,10 +244,21 @@ void row_cache_drop(struct row_cache *cache, uint32_t hash)
     }
 }
 
+void row_cache_drop(struct row_cache *cache, uint32_t hash)
+{
+    drop_rows(cache, hash);
+    if (cache->has_headers) drop_rows(cache, hash ^ HEADER_BIT);
+}
+
 bool row_cache_prefetch(const struct row_cache *cache, uint32_t hash)
 {
     struct key_probe probe = key_index_probe(&cache->index, hash);
     const struct row *row = next_row(cache, &probe);
     if (row != NULL) prefetch_bytes(row, PREFETCH_ROW);
     return row != NULL;
+}
+
+bool row_cache_prefetch_header(const struct row_cache *cache, uint32_t hash)
+{
+    return row_cache_prefetch(cache, hash) || row_cache_prefetch(cache, hash ^ HEADER_BIT);
 }

@@ -28,6 +28,7 @@ struct row_cache {
     unsigned chunk_bits; /* a chunk has 2^chunk_bits bytes */
     uint64_t tail, head; /* byte positions: the start of the first chunk, and of the next row */
     size_t limit;
+    bool has_headers; /* some row may be only a header */
 };
 
 /* Makes an empty cache with a limit of 0. `memory`, the highest limit, decides the size of its chunks. */
@@ -47,9 +48,17 @@ bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range,
 /* Copies key and value, unless they are large or the cache is at its limit. */
 void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
     const struct value *value);
+/* These two also take rows that are only a header: a value with its size and bytes.at NULL. A value without bytes
+ * becomes such a row, as does one that is too large for the cache. */
+bool row_cache_get_header(const struct row_cache *cache, uint32_t hash, uint16_t range,
+    struct bytes key, struct value *value_out);
+void row_cache_put_header(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    const struct value *value);
 /* Drops the rows of all keys with this hash. */
 void row_cache_drop(struct row_cache *cache, uint32_t hash);
 /* Prefetches the row into the CPU cache, after key_index_prefetch() of cache->index. False: the key is not cached. */
 bool row_cache_prefetch(const struct row_cache *cache, uint32_t hash);
+/* The same for row_cache_get_header(). */
+bool row_cache_prefetch_header(const struct row_cache *cache, uint32_t hash);
 
 #endif

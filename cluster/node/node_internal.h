@@ -528,6 +528,9 @@ bool read_is_changing(struct node *node, uint16_t range, uint16_t bucket, struct
 /* Reads the key even if it has expired. Unlike read_with_expired(), it does not report a read error to the replica. */
 enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out) MUST_CHECK;
+/* The same with engine_get_header(). */
+enum err read_header_as_stored(struct node *node, enum node_view view, uint16_t range,
+    uint16_t bucket, struct bytes key, struct value *value_out) MUST_CHECK;
 /* As node_get_in(), and finds expired keys too. */
 enum err read_with_expired(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out) MUST_CHECK;

@@ -8,6 +8,8 @@
 /* Notes a key that a command is about to read. A follower ignores the key unless `is_certain` says that the command
  * runs here, as a stale read does. */
 void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key, bool is_certain);
+/* Like node_prefetch_add(), for node_get_header(). */
+void node_prefetch_header(struct node *node, uint16_t bucket, struct bytes key, bool is_certain);
 /* Like node_prefetch_add(), for a key that is about to be overwritten. Such a write reads the key only if it has
  * pages or expiring fields, or its bucket has a quota. */
 void node_prefetch_overwrite(struct node *node, uint16_t bucket, struct bytes key);

@@ -22,8 +22,8 @@ static struct value pending_value(struct node *node, const struct pending_entry 
     };
 }
 
-enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
-    struct bytes key, struct value *value_out)
+static inline enum err read_stored(struct node *node, enum node_view view, uint16_t range,
+    uint16_t bucket, struct bytes key, bool is_header, struct value *value_out)
 {
     ASSERT(key.size <= EFFECT_KEY_MAX); /* it is copied */
     bucket = stored_in(layout_of(node, range, bucket), bucket);
@@ -41,7 +41,20 @@ enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, 
         }
     }
     uint8_t buffer[KEY_SIZE_MAX_STORED];
-    return engine_get(node->host.engine, range, effect_stored_key(buffer, bucket, key), value_out);
+    return (is_header ? engine_get_header : engine_get)(
+        node->host.engine, range, effect_stored_key(buffer, bucket, key), value_out);
+}
+
+enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, struct value *value_out)
+{
+    return read_stored(node, view, range, bucket, key, false, value_out);
+}
+
+enum err read_header_as_stored(struct node *node, enum node_view view, uint16_t range,
+    uint16_t bucket, struct bytes key, struct value *value_out)
+{
+    return read_stored(node, view, range, bucket, key, true, value_out);
 }
 
 struct value_arena *node_values(struct node *node)
@@ -49,14 +62,29 @@ struct value_arena *node_values(struct node *node)
     return engine_values(node->host.engine);
 }
 
-void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key, bool is_certain)
+static inline void prefetch_key(
+    struct node *node, uint16_t bucket, struct bytes key, bool is_certain, bool is_header)
 {
     uint16_t range = node_range_of(node, bucket, key);
     const struct group *group = group_of(&node->host, range);
     if (!is_certain && !node->membership.alone && (group == NULL || !group->leading)) return;
     bucket = node_stored_bucket(node, range, bucket);
     if (group != NULL) pending_prefetch(&group->pending, bucket, key);
-    engine_prefetch_add(node->host.engine, range, bucket, key, true);
+    if (is_header) {
+        engine_prefetch_header(node->host.engine, range, bucket, key);
+    } else {
+        engine_prefetch_add(node->host.engine, range, bucket, key, true);
+    }
+}
+
+void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key, bool is_certain)
+{
+    prefetch_key(node, bucket, key, is_certain, false);
+}
+
+void node_prefetch_header(struct node *node, uint16_t bucket, struct bytes key, bool is_certain)
+{
+    prefetch_key(node, bucket, key, is_certain, true);
 }
 
 uint64_t node_prefetch(struct node *node)
@@ -75,6 +103,8 @@ uint64_t node_prefetch_walk(
     struct bytes key = bytes_of(position->key, position->range != 0 ? position->key_size : 0);
     key = effect_stored_key(at, node_stored_bucket(node, range, bucket), key);
     /* a walk also reads the entries before and after those that it visits */
+    if (position->keys_only && position->unwanted_types == 0)
+        return engine_prefetch_keys(node->host.engine, range, key, count + 2);
     return engine_prefetch_walk(node->host.engine, range, key, count + 2);
 }
 
@@ -94,6 +124,7 @@ struct node_position node_random_position(
     struct node_position position = node_position_behind(
         range, engine_random_key(engine, range, node_stored_bucket(node, range, bucket), &prng));
     position.only_range = only_range;
+    position.keys_only = true;
     return position;
 }
 
@@ -151,16 +182,29 @@ static bool has_expired(
     return true;
 }
 
-enum err read_with_expired(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
-    struct bytes key, struct value *value_out)
+static inline enum err read_shown(struct node *node, enum node_view view, uint16_t range,
+    uint16_t bucket, struct bytes key, bool is_header, struct value *value_out)
 {
     enum err err = OK;
     if (bucket >= NODE_BUCKETS_NUMBERED) err = numbers_look(node, view, range, bucket);
-    if (err == OK) err = read_as_stored(node, view, range, bucket, key, value_out);
+    if (err == OK) err = read_stored(node, view, range, bucket, key, is_header, value_out);
     if (err == OK) value_out->version += version_base(layout_of(node, range, bucket));
     struct group *group = group_of(&node->host, range);
     if (err != OK && group != NULL) copy_note_damage(group, err);
     return err;
+}
+
+enum err read_with_expired(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, struct value *value_out)
+{
+    return read_shown(node, view, range, bucket, key, false, value_out);
+}
+
+enum err node_get_header(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, struct value *value_out)
+{
+    TRY(read_shown(node, view, range, bucket, key, true, value_out));
+    return has_expired(node, range, bucket, value_out) ? ERR_NOT_FOUND : OK;
 }
 
 enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
@@ -188,7 +232,7 @@ enum err read_u32(struct node *node, enum node_view view, uint16_t range, uint16
 bool node_has_expired(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
 {
     struct value value;
-    return read_with_expired(node, NODE_PENDING, range, bucket, key, &value) == OK &&
+    return read_shown(node, NODE_PENDING, range, bucket, key, true, &value) == OK &&
         has_expired(node, range, bucket, &value);
 }
 
@@ -253,8 +297,8 @@ static void walk_pending(void *ctx, const struct pending_entry *entry)
     if (walk->stopped || entry->effect.kind != EFFECT_PUT) return;
     struct value value;
     /* what the committed state has was visited there, with its pending value */
-    if (read_as_stored(walk->node, NODE_COMMITTED, entry->effect.range, walk->bucket,
-            entry->effect.key, &value) == OK)
+    if (read_stored(walk->node, NODE_COMMITTED, entry->effect.range, walk->bucket,
+            entry->effect.key, true, &value) == OK)
         return;
     value = pending_value(walk->node, entry);
     if (has_expired(walk->node, entry->effect.range, walk->bucket, &value)) return;
@@ -273,6 +317,7 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
         .left = limit,
         .each = each,
         .ctx = ctx};
+    const struct engine_keys keys = {node->now_ms, position->unwanted_types, position->is_listed};
     enum err damage = OK;
     *done_out = false;
     uint8_t buffer[KEY_SIZE_MAX_STORED];
@@ -292,8 +337,8 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
         struct bytes from = effect_stored_key(
             buffer, walk.stored, bytes_of(position->key, here ? position->key_size : 0));
         walk.range = (uint16_t)range;
-        enum err err =
-            engine_scan(node->host.engine, walk.range, from, here, walk_committed, &walk);
+        enum err err = engine_scan_keys(node->host.engine, walk.range, from, here,
+            position->keys_only ? &keys : NULL, walk_committed, &walk);
         if (err == ERR_CORRUPT) damage = err;
         if (err != OK && err != ERR_CORRUPT) return err;
         if (walk.stopped) return damage;
@@ -369,8 +414,9 @@ static void page_merge(struct node *node, struct page_source **heap, size_t coun
     }
 }
 
-enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, struct bytes prefix,
-    struct bytes after, uint64_t limit, bool *more_out,
+static enum err read_page(struct node *node, uint16_t only_range, uint16_t bucket,
+    struct bytes prefix, struct bytes after, const struct engine_keys *keys, uint64_t limit,
+    bool *more_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
 {
     if (prefix.size > KEY_SIZE_MAX || after.size > KEY_SIZE_MAX) return ERR_TOO_LARGE;
@@ -396,7 +442,8 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
         struct page_source *source = &sources[opened];
         source->range = (uint16_t)range;
         source->bucket = bucket;
-        err = engine_cursor_open(node->host.engine, (uint16_t)range, from, resume, &source->cursor);
+        err = engine_cursor_open_keys(
+            node->host.engine, (uint16_t)range, from, resume, keys, &source->cursor);
         if (err != OK) break;
         opened++;
         if (source_next(source, stored_prefix, &err)) heap[count++] = source;
@@ -407,6 +454,21 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
     free(sources);
     free(heap);
     return err;
+}
+
+enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, struct bytes prefix,
+    struct bytes after, uint64_t limit, bool *more_out,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
+{
+    return read_page(node, only_range, bucket, prefix, after, NULL, limit, more_out, each, ctx);
+}
+
+enum err node_page_keys(struct node *node, uint16_t only_range, uint16_t bucket,
+    struct bytes prefix, struct bytes after, uint64_t limit, bool *more_out,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
+{
+    const struct engine_keys keys = {.now_ms = node->now_ms};
+    return read_page(node, only_range, bucket, prefix, after, &keys, limit, more_out, each, ctx);
 }
 
 /* ---- counting ---- */

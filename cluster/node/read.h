@@ -21,6 +21,9 @@ struct value_arena *node_values(struct node *node);
 /* Reads a record that node_put_in() has written. */
 enum err node_get_in(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
     struct bytes key, struct value *value_out) MUST_CHECK;
+/* The same for a caller that needs only type, expiry, version and size, as engine_get_header(). */
+enum err node_get_header(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, struct value *value_out) MUST_CHECK;
 
 /* Returns whether the pending view still stores the key, although it has expired. */
 bool node_has_expired(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
@@ -32,6 +35,9 @@ void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms);
 struct node_position {
     uint16_t only_range; /* 0: all ranges of this node */
     uint16_t range; /* 0: from the start */
+    bool keys_only; /* the visitor uses no bytes of values: see struct engine_keys */
+    uint32_t unwanted_types; /* as there, and so is the next */
+    bool *is_listed;
     uint16_t key_size;
     uint8_t key[EFFECT_KEY_MAX]; /* the walk goes on after this key */
 };
@@ -43,7 +49,8 @@ static inline struct node_position node_position_behind(uint16_t range, struct b
     if (key.size > 0) memcpy(position.key, key.at, key.size);
     return position;
 }
-/* Returns the position after a random key of the range, or with 0 of any range; see engine_random_key(). */
+/* Returns the position of a walk over keys only, after a random key of the range, or with 0 of any range; see
+ * engine_random_key(). */
 struct node_position node_random_position(
     struct node *node, uint16_t only_range, uint16_t bucket, uint64_t seed);
 /* Visits up to `limit` entries from *position, which is advanced; *done_out at the end. each() may return
@@ -56,6 +63,10 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
  * bound. */
 enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, struct bytes prefix,
     struct bytes after, uint64_t limit, bool *more_out,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
+/* The same for a visitor that uses no bytes of values. */
+enum err node_page_keys(struct node *node, uint16_t only_range, uint16_t bucket,
+    struct bytes prefix, struct bytes after, uint64_t limit, bool *more_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
 /* Returns whether node_count() is exact in this turn. If not, the count has made some progress and the loop is woken:
  * call again in the next turn. An RPC whose evaluation then returns false waits for the count with an extended

@@ -167,7 +167,8 @@ static enum err growth_by(struct node *node, const struct group *group, enum nod
     bool puts = effect->kind == EFFECT_PUT;
     int64_t before = 0, after = 0;
     struct value old;
-    enum err found = read_as_stored(node, view, group->id, effect->bucket, effect->key, &old);
+    enum err found = (kind == USE_CHARGES ? read_as_stored : read_header_as_stored)(
+        node, view, group->id, effect->bucket, effect->key, &old);
     if (found != OK && found != ERR_NOT_FOUND) return found;
     if (found == OK) TRY(use_weigh(kind, effect->key, old.bytes, &before));
     if (puts) TRY(use_weigh(kind, effect->key, effect->value, &after));

@@ -109,22 +109,49 @@ enum err call_look(struct call *call, struct bytes key, struct value *value_out)
         call->node, call->view, call_range_of(call, key), call->bucket, key, value_out);
 }
 
-enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out)
+/* Counts a lookup that came to `err`, and replies if it has failed. */
+static enum err end_lookup(struct call *call, struct bytes key, enum err err)
 {
-    enum err err = call_look(call, key, value_out);
     if (command_has(call->command, COMMAND_READ)) count_lookup(call, key, err);
     if (err == OK || err == ERR_NOT_FOUND) return err;
     reply_unreadable(call, err);
     return ERR_REPLIED;
 }
 
-enum err call_get_any(struct call *call, struct bytes key, struct value *value_out)
+enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out)
 {
-    enum err err = call_get_stored(call, key, value_out);
-    if (err != OK || value_type(value_out->flags) != TYPE_HASH) return err;
+    return end_lookup(call, key, call_look(call, key, value_out));
+}
+
+static enum err check_fields(struct call *call, struct bytes key, const struct value *value)
+{
+    if (value_type(value->flags) != TYPE_HASH) return OK;
     struct part_store parts =
         part_store_of(call->host, call->view, call_range_of(call, key), call->bucket, key);
-    return hash_has_expired(&parts, value_out) ? ERR_NOT_FOUND : OK;
+    return hash_has_expired(&parts, value) ? ERR_NOT_FOUND : OK;
+}
+
+enum err call_get_any(struct call *call, struct bytes key, struct value *value_out)
+{
+    TRY(call_get_stored(call, key, value_out));
+    return check_fields(call, key, value_out);
+}
+
+enum err call_get_header(struct call *call, struct bytes key, struct value *value_out)
+{
+    if (call_mode(call)->get != NULL) return call_get_any(call, key, value_out);
+    progress_count(call->host->items++);
+    uint16_t range = call_range_of(call, key);
+    TRY(end_lookup(
+        call, key, node_get_header(call->node, call->view, range, call->bucket, key, value_out)));
+    return check_fields(call, key, value_out);
+}
+
+bool call_add_bytes(struct call *call, struct bytes key, struct value *value)
+{
+    enum err err = value->bytes.at != NULL ? OK : call_look(call, key, value);
+    if (err != OK) reply_unreadable(call, err);
+    return err == OK;
 }
 
 void call_retry(struct call *call, enum retry_reason reason)

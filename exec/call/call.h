@@ -67,6 +67,10 @@ struct call {
 /* Reads a key in the call's view: OK, ERR_NOT_FOUND, or ERR_REPLIED if the value cannot be read. Keys over
  * KEY_SIZE_MAX were refused already. */
 enum err call_get_any(struct call *call, struct bytes key, struct value *value_out);
+/* Like call_get_any(), for a command that needs only type, expiry, version and size: see engine_get_header(). */
+enum err call_get_header(struct call *call, struct bytes key, struct value *value_out);
+/* Reads the bytes that call_get_header() has left out. False: an error reply was written. */
+bool call_add_bytes(struct call *call, struct bytes key, struct value *value);
 /* Like call_get_any(), but also finds a hash whose fields have all expired, until that is removed. For callers that
  * open the hash anyway. */
 enum err call_get_stored(struct call *call, struct bytes key, struct value *value_out);

@@ -55,6 +55,7 @@ enum command_kind {
     KIND_PLAIN,
     KIND_EDIT, /* uses its only key through call_open() or string_open() alone, and may run in a series */
     KIND_LOOKUP, /* the same, for a command that reads one element */
+    KIND_HEADER, /* reads its keys with call_get_header() */
     KIND_SCAN, /* takes a cursor: after its key, if it has one */
     KIND_SORT, /* may read keys that it derives from patterns */
     KIND_STREAM_READ, /* reads streams, and at most notes which entries are pending */

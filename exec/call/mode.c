@@ -15,10 +15,11 @@ static enum err raft_walk(struct op_host *host, uint16_t bucket, struct node_pos
 }
 
 static enum err raft_page(struct op_host *host, uint16_t range, uint16_t bucket,
-    struct bytes prefix, struct bytes after, uint64_t limit, bool *more_out, key_visitor *each,
-    void *ctx)
+    struct bytes prefix, struct bytes after, bool keys_only, uint64_t limit, bool *more_out,
+    key_visitor *each, void *ctx)
 {
-    return node_page(host->node, range, bucket, prefix, after, limit, more_out, each, ctx);
+    return (keys_only ? node_page_keys : node_page)(
+        host->node, range, bucket, prefix, after, limit, more_out, each, ctx);
 }
 
 const struct mode_store mode_raft_store = {

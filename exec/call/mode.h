@@ -85,7 +85,8 @@ struct mode_store {
     enum err (*walk)(struct op_host *host, uint16_t bucket, struct node_position *position,
         uint64_t limit, bool *done_out, key_visitor *each, void *ctx);
     enum err (*page)(struct op_host *host, uint16_t range, uint16_t bucket, struct bytes prefix,
-        struct bytes after, uint64_t limit, bool *more_out, key_visitor *each, void *ctx);
+        struct bytes after, bool keys_only, uint64_t limit, bool *more_out, key_visitor *each,
+        void *ctx);
 };
 
 /* The store of the modes whose keys are in the ranges' Raft logs. */

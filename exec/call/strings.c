@@ -67,6 +67,16 @@ enum err string_open(struct call *call, struct bytes key, struct string *string_
     return take_value(string_out, &value) ? OK : ERR_REPLIED;
 }
 
+bool string_size_of(struct call *call, struct bytes key, uint64_t *size_out)
+{
+    struct value value;
+    struct string string = string_new(call, key);
+    enum err found = call_get_header(call, key, &value);
+    if (found == ERR_REPLIED || (found == OK && !take_value(&string, &value))) return false;
+    *size_out = string.size;
+    return true;
+}
+
 struct bytes string_read(const struct string *string, uint64_t offset, size_t size, uint8_t *room)
 {
     struct call *call = string->call;

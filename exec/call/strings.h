@@ -23,6 +23,8 @@ struct string {
 
 /* As call_get_or_empty(), but reads no page. */
 enum err string_open(struct call *call, struct bytes key, struct string *string_out);
+/* Returns only the size, which is 0 for a key that does not exist. */
+bool string_size_of(struct call *call, struct bytes key, uint64_t *size_out) MUST_CHECK;
 /* Returns an empty string without expiry. After string_edit() it replaces the key's value. */
 struct string string_new(struct call *call, struct bytes key);
 /* Returns up to `size` bytes at `offset`, fewer at the end of the string. They may be copied to `room`, a buffer of

@@ -38,6 +38,7 @@ struct walk {
     uint8_t type;
     uint32_t visited, count;
     uint64_t work;
+    bool is_listed;
 };
 
 static bool visit_key(void *ctx, struct bytes key, const struct value *value)
@@ -48,10 +49,12 @@ static bool visit_key(void *ctx, struct bytes key, const struct value *value)
     if (fits && glob_match(walk->pattern, key, false, &walk->work)) {
         codec_put_text(walk->reply, key);
         walk->count++;
+        walk->is_listed = true;
     }
     /* two at least: a place cannot be right behind the empty key */
-    return walk->visited < 2 ||
-        (walk->reply->size < WALK_BYTES && walk->work < GLOB_WORK_MAX && op_in_time(walk->host));
+    if (walk->visited < 2) return true;
+    return walk->reply->size < WALK_BYTES && walk->work < GLOB_WORK_MAX &&
+        (!walk_looks_at_clock(walk->visited, value) || op_in_time(walk->host));
 }
 
 /* True: the RPC is evaluated again when the first pages of its walk are in memory. */
@@ -82,6 +85,9 @@ static bool answer_keys(struct op_host *host, uint16_t bucket, struct codec_read
         .host = host, .reply = &keys, .pattern = pattern, .typed = typed, .type = type};
     struct node_position position = {.only_range = execution->range};
     if (resume) position = node_position_behind(execution->range, after);
+    position.keys_only = true;
+    position.is_listed = &walk.is_listed;
+    if (typed) position.unwanted_types = type < TYPE_COUNT ? ~(1u << type) : UINT32_MAX;
     if (defers_walk(host, execution, bucket, &position, limit)) return false;
     bool done = false;
     const struct mode_store *store = mode_of(host->node, bucket)->store;
@@ -116,12 +122,13 @@ bool random_walk_visit(void *ctx, struct bytes key, const struct value *value)
  * meanwhile, the third takes the first key. */
 bool random_walk_next(struct random_walk *walk)
 {
+    enum { STEPS_FROM_RANDOM = 8 }; /* so the keys behind deleted ones share their chance */
     if (walk->found || walk->count == 0 || walk->attempts++ == 3) return false;
-    walk->position = (struct node_position){.only_range = walk->only_range};
+    walk->position = (struct node_position){.only_range = walk->only_range, .keys_only = true};
     if (walk->attempts == 3) walk->skip = 0;
     if (walk->attempts > 1) return true;
     bool many = walk->count > RANDOM_STEPS_MAX;
-    walk->skip = walk->random % (many ? RANDOM_STEPS_MAX : walk->count);
+    walk->skip = walk->random % (many ? STEPS_FROM_RANDOM : walk->count);
     if (many) {
         walk->position =
             node_random_position(walk->host->node, walk->only_range, walk->bucket, walk->random);
@@ -185,7 +192,7 @@ struct page {
     enum err err;
     struct buffer entries, types, string;
     uint32_t count, bytes;
-    bool cut;
+    bool cut, keys_only;
     bool typed; /* not all are strings */
 };
 
@@ -194,7 +201,11 @@ static bool visit_entry(void *ctx, struct bytes key, const struct value *stored)
     struct page *page = ctx;
     struct value copy = *stored, *value = &copy;
     ASSERT(!page->cut);
-    page->err = paged_string_show(page->host, page->bucket, key, value, &page->string);
+    if (page->keys_only) {
+        value->bytes = bytes_of("", 0);
+    } else {
+        page->err = paged_string_show(page->host, page->bucket, key, value, &page->string);
+    }
     if (page->err != OK) return false;
     struct bytes shown = value->flags == TYPE_STRING ? value->bytes : bytes_of("", 0);
     if (page->count > 0 && page->entries.size + shown.size > page->bytes) {
@@ -221,6 +232,7 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_read
     bool resume = (!codec_at_end(reader) && codec_get_u8(reader) != 0) || after.size > 0;
     /* an older version does not read this, and tells the keys that are in the range at the moment */
     bool objects = !codec_at_end(reader) && codec_get_u8(reader) != 0;
+    page.keys_only = !codec_at_end(reader) && codec_get_u8(reader) != 0;
     if (reader->failed || limit == 0) return execution_malformed(execution);
     if (!resume) after.at = NULL;
     bool more = false;
@@ -230,10 +242,11 @@ static bool answer_page(struct op_host *host, uint16_t bucket, struct codec_read
     struct bytes first = resume ? after : prefix;
     if (first.size <= KEY_SIZE_MAX) {
         struct node_position position = node_position_behind(execution->range, first);
+        position.keys_only = page.keys_only;
         if (defers_walk(host, execution, stored, &position, limit)) return false;
     }
-    enum err err = mode->store->page(
-        host, execution->range, stored, prefix, after, limit, &more, visit_entry, &page);
+    enum err err = mode->store->page(host, execution->range, stored, prefix, after, page.keys_only,
+        limit, &more, visit_entry, &page);
     if (err == OK) err = page.err;
     if (err == OK && page.typed) err = buffer_append(&page.entries, page.types.at, page.types.size);
     if (err == OK && (page.entries.failed || page.types.failed)) err = ERR_NOMEM;

@@ -20,7 +20,6 @@ enum {
     /* of the databases' shared range, and of all others together: about 1 % of a CPU each */
     KEYS_PER_SECOND = 1 << 17,
     BURST_SECONDS = 4,
-    BYTES_PER_KEY = 1024, /* of values, which cost as much of the budget as a key */
     SLICE_KEYS = 256,
     KEYS_PER_READ = KEYS_PER_SECOND / 64, /* of the budget, for a slice that needs the disk */
     HURRIED_NS = 2000000,
@@ -91,8 +90,8 @@ static bool visit(void *ctx, struct bytes key, const struct value *value)
     (void)key;
     counts->buckets.at[counts->bucket].running.seen++;
     counts->buckets.at[counts->bucket].running.persistent += value->expires_ms == 0;
-    slice->cost += 1 + value->bytes.size / BYTES_PER_KEY;
-    return slice->cost < SLICE_KEYS;
+    slice->cost++;
+    return true;
 }
 
 static uint64_t count_keys(struct node *node, uint16_t range, uint16_t bucket)
@@ -107,6 +106,7 @@ static uint64_t scan_slice(struct node *node, uint16_t range, struct range_count
     struct node_position position = node_position_behind(range, buffer_view(&counts->after));
     bool done = count_keys(node, range, counts->bucket) == 0;
     if (!counts->resumes) position.range = 0;
+    position.keys_only = true;
     /* on a cold store, an estimate has to do */
     if (!done && node_prefetch_walk(node, counts->bucket, &position, SLICE_KEYS) != 0)
         return KEYS_PER_READ;

@@ -31,6 +31,13 @@ void keyspace_clear(struct call *call);
 /* Replies with the bucket's keys that pass the filter: those of `range`, or all if the bucket is colocated. */
 void keyspace_find(struct call *call, uint16_t range, const struct key_filter *filter);
 
+/* Whether a walk over keys should ask op_in_time() after this one. A large value may have needed its checksum. */
+static inline bool walk_looks_at_clock(size_t visited, const struct value *value)
+{
+    enum { LOOK_EVERY = 64, LOOK_BYTES = 16 << 10 };
+    return visited % LOOK_EVERY == 0 || value->bytes.size > LOOK_BYTES;
+}
+
 /* RANDOMKEY takes a random number of steps into this node's keys, at most so many. */
 enum { RANDOM_STEPS_MAX = 256 };
 /* The caller sets the first group of fields. As long as random_walk_next() returns true, it then walks from `position`

@@ -69,8 +69,10 @@ static void ask(struct scatter_slot *slot, struct buffer *body)
     codec_put_text(body, request->prefix);
     codec_put_text(body, request->after);
     bool behind_empty = request->after.at != NULL && request->after.size == 0;
-    if (behind_empty || request->objects) codec_put_u8(body, behind_empty);
-    if (request->objects) codec_put_u8(body, 1);
+    /* older versions stop before one of these; they then send values that nobody needs */
+    codec_put_u8(body, behind_empty);
+    codec_put_u8(body, request->objects);
+    codec_put_u8(body, request->keys_only);
 }
 
 static void advance(struct source *source)
@@ -308,8 +310,12 @@ static bool visit_here(void *ctx, struct bytes key, const struct value *value)
     /* the visitor counts only what it shows */
     reading->cut = reading->paged_bytes > reading->request->bytes;
     if (reading->cut) return false;
-    reading->err = paged_string_show(
-        reading->request->host, reading->request->bucket, key, &shown, &reading->string);
+    if (reading->request->keys_only) {
+        shown.bytes = bytes_of("", 0);
+    } else {
+        reading->err = paged_string_show(
+            reading->request->host, reading->request->bucket, key, &shown, &reading->string);
+    }
     if (reading->err != OK) return false;
     if (value->flags == PAGED_STRING) reading->paged_bytes += shown.bytes.size;
     shown.flags = value_shown_type(shown.flags);
@@ -364,8 +370,8 @@ enum err page_read(struct page *page,
     ASSERT(page->scatter.running == 0);
     if (page->source_count > 0) return merge(page, &reading, more_out);
     uint16_t stored = (uint16_t)(request->bucket + (request->objects ? NODE_HOME_BUCKETS : 0));
-    enum err err = node_page(request->host->node, 0, stored, request->prefix, request->after,
-        request->limit, more_out, visit_here, &reading);
+    enum err err = (request->keys_only ? node_page_keys : node_page)(request->host->node, 0,
+        stored, request->prefix, request->after, request->limit, more_out, visit_here, &reading);
     *more_out = *more_out || reading.cut;
     buffer_deinit(&reading.string);
     return err != OK ? err : reading.err;

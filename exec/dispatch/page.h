@@ -17,6 +17,7 @@ struct page_request {
     /* Of a directory bucket, whose keys move: not these, but the objects that somebody has the right to (each has a
      * record in its own range). Their values mean nothing. */
     bool objects;
+    bool keys_only; /* strings may come without their bytes, too */
     struct bytes prefix; /* of the keys */
     struct bytes after; /* the last key of the page before; at NULL: from the beginning */
     uint32_t limit; /* of entries */

@@ -27,10 +27,14 @@ static bool reads_its_key(const struct command *command, uint32_t argc, const st
     return argc > first && !only_expires;
 }
 
-static void add_key(
-    struct node *node, uint16_t bucket, struct bytes key, bool reads, bool is_certain)
+static void add_key(struct node *node, const struct command *command, uint16_t bucket,
+    struct bytes key, bool reads, bool is_certain)
 {
-    if (reads) {
+    /* a write may still need the old value, for its events, and must not wait for the disk then */
+    if (command->kind == KIND_HEADER &&
+        !(command_has(command, COMMAND_WRITE) && node_is_cold(node))) {
+        node_prefetch_header(node, bucket, key, is_certain);
+    } else if (reads) {
         node_prefetch_add(node, bucket, key, is_certain);
     } else {
         node_prefetch_overwrite(node, bucket, key);
@@ -48,7 +52,7 @@ static inline void add_keys(struct op_host *host, struct leaf_batch *leaves, uin
         struct bytes key = argv[command->only_key];
         uint32_t member_at = command->member_at == MEMBER_LAST ? argc - 1 : command->member_at;
         if (member_at != 0 && leaf_hints_add(host, leaves, bucket, key, argv[member_at])) return;
-        add_key(node, bucket, key, reads, is_certain);
+        add_key(node, command, bucket, key, reads, is_certain);
         return;
     }
     struct key_list keys;
@@ -56,7 +60,7 @@ static inline void add_keys(struct op_host *host, struct leaf_batch *leaves, uin
     uint32_t most = argc > MANY_ARGUMENTS ? MANY_ARGUMENTS : KEYS_MAX;
     for (uint32_t i = 0; i < keys.count && (i < most || node_is_cold(node)); i++) {
         bool reads = !overwrites_unread(command, key_list_access(&keys, i));
-        add_key(node, bucket, key_list_at(&keys, i), reads, is_certain);
+        add_key(node, command, bucket, key_list_at(&keys, i), reads, is_certain);
     }
 }
 

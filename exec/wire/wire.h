@@ -29,8 +29,8 @@
  *   RANDOM   u16 bucket                                         -> u8 result, u8 found, text
  *   CLEAR    u16 bucket (0xffff: all), u64 id, u64 made;        -> u8 result; u8 enum forward_clear: ask again
  *            u8 1 once the range has said FORWARD_CLEAR_BEGUN
- *   PAGE     u16 bucket, u32 limit, u32 bytes, prefix, after    -> u8 result, u8 more, u32 n, n * struct forward_entry;
- *                                                                  n * u8 type, unless all are strings
+ *   PAGE     u16 bucket, u32 limit, u32 bytes, prefix, after;   -> u8 result, u8 more, u32 n, n * struct forward_entry;
+ *            u8 after is a key, u8 objects, u8 keys only           n * u8 type, unless all are strings
  *   BUCKET   u8 make, name                                      -> u8 result, u16 bucket (0xffff: there is none),
  *                                                                  u64 as of which version of the table, u64 made,
  *                                                                  u8 together, u64 version of the users

@@ -47,12 +47,13 @@ static bool visit_prefixed(void *ctx, struct bytes key, const struct value *valu
 }
 
 static enum err page_records(struct op_host *host, uint16_t range, uint16_t bucket,
-    struct bytes prefix, struct bytes after, uint64_t limit, bool *more_out, key_visitor *each,
-    void *ctx)
+    struct bytes prefix, struct bytes after, bool keys_only, uint64_t limit, bool *more_out,
+    key_visitor *each, void *ctx)
 {
     enum { AT_ONCE = 1000 };
     struct prefixed visit = {.prefix = prefix, .left = limit, .each = each, .ctx = ctx};
     bool done = false;
+    (void)keys_only; /* only the bytes of a record say whether its key exists */
     if (after.at == NULL || bytes_compare(after, prefix) < 0) after = prefix;
     /* the prefix itself may be a key */
     bool from = after.at == prefix.at && prefix.size > 0;

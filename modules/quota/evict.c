@@ -64,6 +64,7 @@ struct evictor *evictor_new(
     evictor->bucket = bucket;
     evictor->seed = hash64(bucket, bytes_of_text(node_cluster_id(host->node)));
     evictor->hand.only_range = ledger->first;
+    evictor->hand.keys_only = true;
     return evictor;
 }
 
@@ -140,7 +141,7 @@ static bool look(const struct evictor *evictor, uint16_t range, struct bytes key
 {
     struct node *node = evictor->host->node;
     return node_serves(node, range) &&
-        node_get_in(node, NODE_PENDING, range, evictor->bucket, key, out) == OK &&
+        node_get_header(node, NODE_PENDING, range, evictor->bucket, key, out) == OK &&
         may_go(evictor, out);
 }
 

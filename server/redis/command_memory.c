@@ -23,7 +23,7 @@ static void run_memory_usage(struct call *call)
             return;
         }
     }
-    enum err found = call_get_any(call, call->argv[2], &value);
+    enum err found = call_get_header(call, call->argv[2], &value);
     if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND) {
         answer_null(&call->answer);

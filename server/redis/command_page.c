@@ -84,14 +84,14 @@ static void on_end(struct waiter *waiter)
 }
 
 /* False: an error was answered. `position` holds what request->after may point to. */
-static bool take_options(struct call *call, struct page_request *request,
-    struct node_position *position, bool *values_out)
+static bool take_options(
+    struct call *call, struct page_request *request, struct node_position *position)
 {
     for (uint32_t i = 2; i < call->argc; i++) {
         struct bytes name = call->argv[i];
         uint64_t number = 0;
         if (argument_is(name, "novalues")) {
-            *values_out = false;
+            request->keys_only = true;
             continue;
         }
         bool given = ++i < call->argc;
@@ -142,12 +142,12 @@ static void run_page(struct call *call)
         .limit = COUNT_DEFAULT,
         .bytes = PAGE_BYTES,
         .done = on_page};
-    bool values = true, asked = true;
-    if (!take_options(call, &request, &position, &values) || !may_list(call, &request)) return;
+    bool asked = true;
+    if (!take_options(call, &request, &position) || !may_list(call, &request)) return;
     struct lister *lister = waiter_new(&lists, sizeof *lister, call->host, call->client);
     if (lister != NULL) {
         request.ctx = lister;
-        lister->values = values;
+        lister->values = !request.keys_only;
         lister->page = page_new(&request, &asked);
     }
     if (lister == NULL || lister->page == NULL || asked) {

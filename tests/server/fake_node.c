@@ -124,6 +124,9 @@ void node_prefetch_add(struct node *node, uint16_t bucket, struct bytes key, boo
     (void)node, (void)bucket, (void)key, (void)is_certain;
 }
 
+void node_prefetch_header(struct node *node, uint16_t bucket, struct bytes key, bool is_certain)
+    __attribute__((alias("node_prefetch_add")));
+
 void node_prefetch_overwrite(struct node *node, uint16_t bucket, struct bytes key)
 {
     node_prefetch_add(node, bucket, key, true);
@@ -526,6 +529,14 @@ void node_txn_abort(struct node *node)
     (void)tell_end(node, false, 0);
 }
 
+enum err node_get_header(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
+    struct bytes key, struct value *value_out)
+{
+    TRY(node_get_in(node, view, range, bucket, key, value_out));
+    if (!value_needs_bytes(value_out->flags)) value_out->bytes.at = NULL;
+    return OK;
+}
+
 enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
     struct node_position *position, uint64_t limit, bool *done_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
@@ -565,6 +576,11 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
     *more_out = false;
     return OK;
 }
+
+enum err node_page_keys(struct node *node, uint16_t only_range, uint16_t bucket,
+    struct bytes prefix, struct bytes after, uint64_t limit, bool *more_out,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
+    __attribute__((alias("node_page")));
 
 bool node_counted(struct node *node)
 {

@@ -200,6 +200,23 @@ Test(row_cache, a_large_value_is_cached_only_if_that_saves_its_decompression)
     row_cache_clear(&cache);
 }
 
+Test(row_cache, a_header_serves_no_read_of_the_value_and_is_dropped_with_its_key)
+{
+    struct value header = {.bytes = bytes_of(NULL, 100000), .version = 5, .expires_ms = 7}, found;
+    struct bytes key = bytes_of_text("key");
+    struct row_cache cache;
+    row_cache_init(&cache, 64 << 20);
+    row_cache_fit(&cache, 64 << 20);
+    row_cache_put_header(&cache, 1, 1, key, &header);
+    cr_expect(!row_cache_get(&cache, 1, 1, key, &found) && !row_cache_prefetch(&cache, 1));
+    cr_assert(row_cache_get_header(&cache, 1, 1, key, &found));
+    cr_expect(found.bytes.at == NULL && found.bytes.size == header.bytes.size);
+    cr_expect(found.version == 5 && found.expires_ms == 7 && row_cache_prefetch_header(&cache, 1));
+    row_cache_drop(&cache, 1);
+    cr_expect_not(row_cache_get_header(&cache, 1, 1, key, &found));
+    row_cache_clear(&cache);
+}
+
 Test(row_cache, a_start_fills_it_and_the_replay_drops_what_has_changed)
 {
     static const uint64_t large[ROW_CACHE_ROW_MAX] = {4};
