@@ -1,40 +1,54 @@
 #include <stdlib.h>
 
+#include "base/hash.h"
 #include "commands/families.h"
 #include "exec/call/collections.h"
+#include "exec/call/mode.h"
 #include "exec/call/strings.h"
 #include "types/hll.h"
 
 /* HyperLogLogs, which are strings (types/hll.h).
  *
- * PFCOUNT believes a count that a Redis has cached in the string, but never caches one. That would make a read a write,
- * which waits for the disk, needs a leader and ends a WATCH, to save some ten microseconds. */
+ * PFCOUNT believes a count that a Redis has cached in the string, but never stores one. That would make a read a write,
+ * which waits for the disk, needs a leader and ends a WATCH. The node remembers counts in memory instead, by key and
+ * version. So no write has to know of them. */
 
 enum { BYTES_PER_STEP = 16 };
+
+/* Both reply with an error if they return false. */
+static bool check_header(struct call *call, struct bytes string)
+{
+    return hll_is_one(string) ||
+        answer_error(
+            &call->answer, ANSWER_WRONG_TYPE, "Key is not a valid HyperLogLog string value.");
+}
+
+static bool check_runs(struct call *call, bool add_up)
+{
+    return add_up ||
+        answer_error(&call->answer, ANSWER_BAD_OBJECT, "Corrupted HLL object detected");
+}
 
 /* As call_get_or_empty(), and checks the header of the string. */
 static enum err get_hll(struct call *call, struct bytes key, struct value *value_out)
 {
-    enum err found = call_get_or_empty(call, key, value_out);
-    if (found != OK || hll_is_one(value_out->bytes)) return found;
-    answer_error(&call->answer, ANSWER_WRONG_TYPE, "Key is not a valid HyperLogLog string value.");
-    return ERR_REPLIED;
+    TRY(call_get_or_empty(call, key, value_out));
+    return check_header(call, value_out->bytes) ? OK : ERR_REPLIED;
 }
 
 /* Merges what get_hll() has given. False: an error is answered, or will be. */
 static bool merge(struct call *call, struct hll *hll, struct bytes string)
 {
     if (string.size == 0) return true;
-    if (hll_merge(hll, string) != OK)
-        return answer_error(&call->answer, ANSWER_BAD_OBJECT, "Corrupted HLL object detected");
+    if (!check_runs(call, hll_merge(hll, string) == OK)) return false;
     struct work *work = call_work(call);
     return work != NULL && work_spend(work, STEPS_TO_FIND + string.size / BYTES_PER_STEP);
 }
 
-/* Merges the keys from argument 2 on. */
-static bool merge_others(struct call *call, struct hll *hll)
+/* Merges the keys from argument `first` on. */
+static bool merge_keys(struct call *call, struct hll *hll, uint32_t first)
 {
-    for (uint32_t i = 2; i < call->argc; i++) {
+    for (uint32_t i = first; i < call->argc; i++) {
         struct value value;
         if (get_hll(call, call->argv[i], &value) == ERR_REPLIED) return false;
         if (!merge(call, hll, value.bytes)) return false;
@@ -49,7 +63,7 @@ static bool put_hll(
     return call_put(call, key, hll_encode(hll, old->bytes, room), old->expires_ms);
 }
 
-static void add_in_place(struct call *call, struct string *string, uint8_t header[HLL_HEADER])
+static void add_to_dense(struct call *call, struct string *string, uint8_t header[HLL_HEADER])
 {
     bool changed = false;
     for (uint32_t i = 2; i < call->argc; i++) {
@@ -80,34 +94,115 @@ static void add_to_whole(struct call *call)
     answer_integer(&call->answer, changed);
 }
 
+static void add_to_sparse(struct call *call, const struct string *string)
+{
+    uint8_t copy[HLL_SPARSE_MAX];
+    size_t size = string->size;
+    bool changed = false;
+    if (!check_runs(call, hll_runs_add_up(bytes_of(string->at, size)))) return;
+    memcpy(copy, string->at, size);
+    for (uint32_t i = 2; i < call->argc; i++) {
+        enum hll_added added = hll_add_sparse(copy, &size, call->argv[i]);
+        if (added == HLL_DOES_NOT_FIT) {
+            add_to_whole(call);
+            return;
+        }
+        changed = changed || added == HLL_CHANGED;
+    }
+    if (changed && !call_put(call, string->key, bytes_of(copy, size), string->expires_ms)) return;
+    if (changed) call_notify(call, NOTIFY_STRING, "pfadd", string->key);
+    answer_integer(&call->answer, changed);
+}
+
 static void run_pfadd(struct call *call)
 {
-    enum { IN_PLACE_MAX = 64 }; /* more elements touch every page several times */
+    enum { IN_PLACE_MAX = 64 }; /* more elements touch every page or run several times */
     struct string string;
     uint8_t header[HLL_HEADER] = {0};
     if (string_open(call, call->argv[1], &string) == ERR_REPLIED) return;
-    if (string.size == HLL_DENSE_SIZE && call->argc <= IN_PLACE_MAX)
+    bool may_edit =
+        string.size == HLL_DENSE_SIZE || (string.size <= HLL_SPARSE_MAX && string.pages == NULL);
+    if (may_edit && string.size >= HLL_HEADER && call->argc > 2 && call->argc <= IN_PLACE_MAX)
         memmove(header, string_read(&string, 0, HLL_HEADER, header).at, HLL_HEADER);
     struct bytes start = bytes_of(header, string.size); /* these two read only the header */
     if (hll_is_one(start) && hll_is_dense(start)) {
-        add_in_place(call, &string, header);
+        add_to_dense(call, &string, header);
+    } else if (hll_is_one(start) && string.size <= HLL_SPARSE_MAX) {
+        add_to_sparse(call, &string);
     } else {
         add_to_whole(call);
     }
 }
 
-static void run_pfcount(struct call *call)
+/* Returns the name under which the count of this version of a key is remembered. 0: it has none, because the version
+ * of a write that is not committed may be used again. */
+static uint64_t name_of(struct call *call, struct bytes key, uint64_t version)
+{
+    struct value committed;
+    if (!call_has(call, MODE_LEADERS)) return 0;
+    uint16_t range = call_range_of(call, key);
+    if (call->view != NODE_COMMITTED &&
+        (node_get_header(call->node, NODE_COMMITTED, range, call->bucket, key, &committed) != OK ||
+            committed.version != version))
+        return 0;
+    uint64_t place[] = {node_bucket_generation(call->node), call->bucket, range, version};
+    return hash64(hash64(op_hash_seed(call->host), bytes_of(place, sizeof place)), key);
+}
+
+/* False, here and below: an error is answered, or will be. */
+static bool count_string(struct call *call, struct bytes string, int64_t *count_out)
+{
+    if (!check_header(call, string)) return false;
+    if (hll_cached_count(string, count_out)) return true;
+    if (hll_is_dense(string)) {
+        struct hll hll = {0};
+        if (!merge(call, &hll, string)) return false;
+        *count_out = hll_count(&hll);
+        return true;
+    }
+    if (!check_runs(call, hll_runs_add_up(string))) return false;
+    *count_out = hll_count_sparse(string);
+    return true;
+}
+
+static bool count_key(struct call *call, struct bytes key, int64_t *count_out)
+{
+    struct value value;
+    enum err found = call_get_header(call, key, &value);
+    if (found != OK) return found == ERR_NOT_FOUND;
+    if (value_type(value.flags) != TYPE_STRING) {
+        reply_wrong_type(call);
+        return false;
+    }
+    uint64_t name = name_of(call, key, value.version);
+    struct hll_count *pair = call->host->hll_counts[name % HLL_COUNT_PAIRS];
+    for (int i = 0; i < 2 && name != 0; i++) {
+        if (pair[i].name != name) continue;
+        *count_out = pair[i].count;
+        return true;
+    }
+    if (!call_add_bytes(call, key, &value) || !call_read_whole(call, key, &value) ||
+        !count_string(call, value.bytes, count_out))
+        return false;
+    if (name == 0) return true;
+    pair[1] = pair[0];
+    pair[0] = (struct hll_count){name, *count_out};
+    return true;
+}
+
+static bool count_union(struct call *call, int64_t *count_out)
 {
     struct hll hll = {0};
-    struct value first;
-    int64_t count;
-    enum err found = get_hll(call, call->argv[1], &first);
-    if (found == ERR_REPLIED) return;
-    if (found != OK || call->argc > 2 || !hll_cached_count(first.bytes, &count)) {
-        if (!merge(call, &hll, first.bytes) || !merge_others(call, &hll)) return;
-        count = hll_count(&hll);
-    }
-    answer_integer(&call->answer, count);
+    if (!merge_keys(call, &hll, 1)) return false;
+    *count_out = hll_count(&hll);
+    return true;
+}
+
+static void run_pfcount(struct call *call)
+{
+    int64_t count = 0;
+    if (call->argc == 2 ? count_key(call, call->argv[1], &count) : count_union(call, &count))
+        answer_integer(&call->answer, count);
 }
 
 static void run_pfmerge(struct call *call)
@@ -115,7 +210,7 @@ static void run_pfmerge(struct call *call)
     struct hll hll = {0};
     struct value old;
     if (get_hll(call, call->argv[1], &old) == ERR_REPLIED) return;
-    if (!merge(call, &hll, old.bytes) || !merge_others(call, &hll)) return;
+    if (!merge(call, &hll, old.bytes) || !merge_keys(call, &hll, 2)) return;
     if (!put_hll(call, call->argv[1], &hll, &old)) return;
     call_notify(call, NOTIFY_STRING, "pfadd", call->argv[1]);
     reply_ok(call);

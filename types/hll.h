@@ -22,7 +22,7 @@ enum {
 
 /* Zero-initialised it is empty. */
 struct hll {
-    uint8_t registers[HLL_REGISTERS];
+    _Alignas(64) uint8_t registers[HLL_REGISTERS];
     bool dense; /* write the dense encoding, however few registers are used */
 };
 
@@ -49,6 +49,14 @@ struct hll_place hll_place_of(struct bytes element);
 bool hll_raise(struct hll_place place, uint8_t at[2]);
 void hll_outdate_count(uint8_t *string);
 int64_t hll_count(const struct hll *hll);
+
+/* Returns whether the runs of a sparse string cover each register once. The next two take only such strings. */
+bool hll_runs_add_up(struct bytes string);
+int64_t hll_count_sparse(struct bytes string);
+/* Edits the runs of a string of *size bytes. One that the element does not fit into stays as it is. */
+enum hll_added { HLL_UNCHANGED, HLL_CHANGED, HLL_DOES_NOT_FIT };
+enum hll_added hll_add_sparse(uint8_t string[HLL_SPARSE_MAX], size_t *size, struct bytes element);
+
 /* Encodes `hll` into `room`, with a stale cached count. `old` is the string that it replaces, or empty. */
 struct bytes hll_encode(const struct hll *hll, struct bytes old, uint8_t room[HLL_DENSE_SIZE]);
 

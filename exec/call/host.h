@@ -21,7 +21,7 @@ struct stats_sink; /* exec/call/stats.h */
 /* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
 #define REDIS_COMPATIBLE_VERSION "7.4.0"
 
-enum { MODULES_MAX = 40, MODULE_STATE_SIZE = 32, TIMER_SLOTS = 1024 };
+enum { MODULES_MAX = 40, MODULE_STATE_SIZE = 32, TIMER_SLOTS = 1024, HLL_COUNT_PAIRS = 4096 };
 
 /* The waiters that sleep: exec/call/waiter.c. */
 struct timers {
@@ -141,6 +141,10 @@ struct op_host {
     /* exec/call/module.h */
     _Alignas(uint64_t) unsigned char module_states[MODULES_MAX][MODULE_STATE_SIZE];
     struct timers timers;
+    struct hll_count {
+        uint64_t name;
+        int64_t count;
+    } hll_counts[HLL_COUNT_PAIRS][2]; /* commands/hyperloglog.c's; the newer of a pair first */
 };
 
 /* Constant during one turn of the event loop, unlike op_clock_ns(). */

@@ -13,8 +13,11 @@ static void try_string(struct bytes string)
     int64_t count;
     if (!hll_is_one(string)) return;
     ASSERT(!hll_cached_count(string, &count) || count >= 0);
-    if (hll_merge(&hll, string) != OK) return;
+    bool is_sound = hll_merge(&hll, string) == OK;
+    ASSERT(hll_is_dense(string) || hll_runs_add_up(string) == is_sound);
+    if (!is_sound) return;
     count = hll_count(&hll);
+    ASSERT(hll_is_dense(string) || hll_count_sparse(string) == count);
     ASSERT(count >= 0 || count == INT64_MIN);
     (void)hll_add(&hll, string);
     ASSERT(!hll_add(&hll, string));
