@@ -1,3 +1,4 @@
+#include "base/bits.h"
 #include "base/check.h"
 #include "commands/families.h"
 #include "exec/call/collections.h"
@@ -110,11 +111,6 @@ static bool span_bits(const struct span *span, size_t size, uint64_t *first_out,
     return true;
 }
 
-static bool word_begins(uint64_t offset, uint64_t end)
-{
-    return offset % 8 == 0 && end - offset >= 64;
-}
-
 /* Some of the bits of a span; `first` and `end` count from the beginning of `bytes`. */
 struct window {
     struct bytes bytes;
@@ -142,17 +138,14 @@ static uint64_t skip_hole(const struct string *string, uint64_t offset, uint64_t
 
 static int64_t count_bits(struct bytes bitmap, uint64_t offset, uint64_t end)
 {
+    /* a string that could not be read gives no bytes */
+    if (bitmap.size < (end + 7) / 8) return 0;
     int64_t count = 0;
-    while (offset < end) {
-        if (word_begins(offset, end)) {
-            uint64_t word = load_u64(bitmap.at + offset / 8);
-            if (word != 0) count += __builtin_popcountll(word);
-            offset += 64;
-        } else {
-            count += bit_at(bitmap, offset++);
-        }
-    }
-    return count;
+    while (offset < end && offset % 8 != 0)
+        count += bit_at(bitmap, offset++);
+    while (offset < end && end % 8 != 0)
+        count += bit_at(bitmap, --end);
+    return count + (int64_t)bits_count(bytes_of(bitmap.at + offset / 8, (end - offset) / 8));
 }
 
 static void run_bitcount(struct call *call)
@@ -177,12 +170,11 @@ static void run_bitcount(struct call *call)
 /* Returns `end` if there is no such bit before it. */
 static uint64_t find_bit(struct bytes bitmap, bool bit, uint64_t offset, uint64_t end)
 {
-    uint64_t without = bit ? 0 : UINT64_MAX;
     while (offset < end && bit_at(bitmap, offset) != bit) {
-        offset++;
-        while (word_begins(offset, end) && load_u64(bitmap.at + offset / 8) == without)
-            offset += 64;
+        if (++offset % 8 != 0 || offset / 8 >= bitmap.size) continue;
+        offset += 8 * bits_skip(bytes_skip(bitmap, offset / 8), bit ? 0 : UINT8_MAX);
     }
+    if (offset > end) return end;
     return offset;
 }
 
@@ -237,49 +229,17 @@ static bool parse_bitop(struct call *call, enum bitop *bitop_out)
         compares ? "at least two source keys" : "a single source key");
 }
 
-/* For the three that compare the first source with all others, `result` is the OR of those. */
-static inline uint64_t combined(enum bitop bitop, uint64_t result, uint64_t source)
-{
-    switch (bitop) {
-    case BIT_AND:
-    case BIT_ANDOR:
-        return result & source;
-    case BIT_OR:
-    case BIT_ONE:
-        return result | source;
-    case BIT_XOR:
-        return result ^ source;
-    case BIT_NOT:
-        return ~source;
-    case BIT_DIFF:
-        return ~result & source;
-    case BIT_DIFF1:
-        return result & ~source;
-    }
-    return result;
-}
-
-/* Changes as many bytes of the result as the source has. */
-static void combine(enum bitop bitop, uint8_t *result, struct bytes source)
-{
-    size_t i = 0;
-    for (; i + 8 <= source.size; i += 8)
-        store_u64(result + i, combined(bitop, load_u64(result + i), load_u64(source.at + i)));
-    for (; i < source.size; i++)
-        result[i] = (uint8_t)combined(bitop, result[i], source.at[i]);
-}
-
-/* Notes the bits of the source that were seen before. */
-static void note_repeated(uint8_t *repeated, const uint8_t *seen, struct bytes source)
-{
-    size_t i = 0;
-    for (; i + 8 <= source.size; i += 8) {
-        uint64_t again = load_u64(seen + i) & load_u64(source.at + i);
-        store_u64(repeated + i, load_u64(repeated + i) | again);
-    }
-    for (; i < source.size; i++)
-        repeated[i] |= seen[i] & source.at[i];
-}
+/* How the first source enters the result of the others. For the three that compare, that result is their OR. */
+static const enum bits_operation operations[] = {
+    [BIT_AND] = BITS_AND,
+    [BIT_OR] = BITS_OR,
+    [BIT_XOR] = BITS_XOR,
+    [BIT_NOT] = BITS_NOT,
+    [BIT_DIFF] = BITS_ONLY_SOURCE,
+    [BIT_DIFF1] = BITS_ONLY_RESULT,
+    [BIT_ANDOR] = BITS_AND,
+    [BIT_ONE] = BITS_XOR,
+};
 
 struct sources {
     struct string *at;
@@ -303,10 +263,15 @@ static void compute(struct work *work, enum bitop bitop, const struct sources *s
     for (uint32_t i = sources->count; i-- > 0;) {
         struct bytes source = string_read(&sources->at[i], offset, size, sources->read);
         if (!work_spend(work, 1 + source.size / BYTES_PER_STEP)) return;
-        if (bitop == BIT_ONE) note_repeated(sources->repeated, result, source);
-        combine(i == 0 || bitop <= BIT_NOT ? bitop : BIT_OR, result, source);
+        bool is_own = i == 0 || bitop <= BIT_NOT || bitop == BIT_ONE;
+        bits_combine(is_own ? operations[bitop] : BITS_OR, result, source);
+        if (bitop != BIT_ONE) continue;
+        /* a bit of the source that the XOR has cleared was seen before */
+        memmove(sources->read, source.at, source.size);
+        bits_combine(BITS_ONLY_RESULT, sources->read, bytes_of(result, source.size));
+        bits_combine(BITS_OR, sources->repeated, bytes_of(sources->read, source.size));
     }
-    if (bitop == BIT_ONE) combine(BIT_DIFF1, result, bytes_of(sources->repeated, size));
+    if (bitop == BIT_ONE) bits_combine(BITS_ONLY_RESULT, result, bytes_of(sources->repeated, size));
     if (used < size) memset(result + used, 0, size - used);
 }
 
@@ -330,6 +295,14 @@ static bool get_sources(struct call *call, struct sources *sources)
     return work_error(work) == OK;
 }
 
+/* Pages take far longer to write and to collect than one value. They pay if most would be holes, or if the checksum of
+ * the whole would slow down each GETBIT. */
+static bool is_better_plain(uint64_t size, struct bytes first_slice)
+{
+    enum { PLAIN_MAX = 256 << 10, BYTES_PER_BIT_MAX = 128 };
+    return size <= PLAIN_MAX && bits_count(first_slice) >= size / BYTES_PER_BIT_MAX;
+}
+
 static void run_bitop(struct call *call)
 {
     enum bitop bitop;
@@ -337,8 +310,16 @@ static void run_bitop(struct call *call)
     struct value old;
     struct string target = string_new(call, call->argv[2]);
     if (!parse_bitop(call, &bitop) || !get_sources(call, &sources)) return;
+    struct bytes result = bytes_of(sources.result, sources.slice);
     if (sources.longest > 0) {
-        if (!string_edit(&target, "set", sources.longest)) return;
+        compute(call_work(call), bitop, &sources, 0, sources.slice);
+        if (call_has_failed(call)) return;
+        if (is_better_plain(sources.longest, result)) {
+            if (!call_put(call, target.key, result, 0)) return;
+            call_notify(call, NOTIFY_STRING, "set", target.key);
+        } else if (!string_edit(&target, "set", sources.longest)) {
+            return;
+        }
     } else if (call_look(call, target.key, &old) != ERR_NOT_FOUND) {
         if (!call_delete(call, target.key)) return;
         call_notify(call, NOTIFY_GENERIC, "del", target.key);
@@ -346,10 +327,10 @@ static void run_bitop(struct call *call)
     for (uint64_t offset = 0; offset < target.size && !call_has_failed(call);
         offset += sources.slice) {
         size_t size = target.size - offset < sources.slice ? target.size - offset : sources.slice;
-        compute(call_work(call), bitop, &sources, offset, size);
+        if (offset > 0) compute(call_work(call), bitop, &sources, offset, size);
         string_write(&target, offset, bytes_of(sources.result, size));
     }
-    answer_integer(&call->answer, (int64_t)target.size);
+    answer_integer(&call->answer, (int64_t)sources.longest);
 }
 
 /* ---- BITFIELD ---- */

@@ -1,4 +1,5 @@
 unit_test(test_crc32c USES base SUITES crc32c)
+unit_test(test_bits USES base SUITES bits)
 unit_test(test_histogram USES base SUITES histogram)
 unit_test(test_buffer USES base SUITES buffer)
 unit_test(test_hybrid_clock USES base SUITES hybrid_clock)

@@ -1,6 +1,7 @@
 #include "types/collection/paged_string.h"
 
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "types/collection/internal.h"
 
 /* The string is cut into chunks. BY_MEMBER has an item for each chunk that is not all zeros: the member is its number
@@ -47,15 +48,24 @@ static struct item *seek(struct collection *string, uint64_t number, bool is_nea
     struct work *work = string->parts.work;
     uint8_t room[sizeof(uint64_t)];
     struct bytes member = member_of(number, room);
+    struct page *leaf = is_near ? tree->leaf : NULL;
+    if (leaf != NULL && leaf->index + 1 < leaf->count) {
+        struct item *next = page_item(work, leaf, leaf->index + 1);
+        if (next->whole && bytes_equal(next->member, member)) {
+            leaf->index++;
+            return work_spend(work, 1) ? next : NULL;
+        }
+    }
     bool found = work_spend(work, STEPS_TO_FIND) &&
         (is_near ? tree_seek_near(tree, member) : tree_find(tree, work_copy(work, member)));
     return found ? &tree->leaf->items[tree->leaf->index] : NULL;
 }
 
 /* Returns the bytes of a chunk, which may be in `room`. */
-static const uint8_t *load(struct collection *string, uint64_t number, uint8_t room[CHUNK_SIZE])
+static const uint8_t *load(
+    struct collection *string, uint64_t number, bool is_near, uint8_t room[CHUNK_SIZE])
 {
-    const struct item *found = seek(string, number, number == string->string.chunk_number + 1);
+    const struct item *found = seek(string, number, is_near);
     /* a copy, because the leaf must not keep the bytes of a part that may be rewritten */
     struct item item = found != NULL ? *found : (struct item){0};
     struct bytes rest = parts_read_value(&string->parts, &item) ? item.value : bytes_of("", 0);
@@ -131,13 +141,29 @@ static bool enter(struct collection *string, uint64_t number)
 {
     struct string_head *head = &string->string;
     if (head->chunk == NULL || head->chunk_number != number) {
+        bool is_near = number == head->chunk_number + 1;
         paged_string_flush(string);
         if (head->chunk == NULL) head->chunk = work_take(string->parts.work, CHUNK_SIZE);
         if (head->chunk == NULL) return false;
-        memmove(head->chunk, load(string, number, head->chunk), CHUNK_SIZE);
+        memmove(head->chunk, load(string, number, is_near, head->chunk), CHUNK_SIZE);
         head->chunk_number = number;
     }
     return string->parts.work->err == OK;
+}
+
+/* Copies up to READ_TOGETHER whole chunks. All are found first, so that their waits for memory overlap. */
+enum { READ_TOGETHER = 16 };
+static size_t read_chunks(struct collection *string, uint64_t first, size_t count, uint8_t *out)
+{
+    const uint8_t *chunks[READ_TOGETHER];
+    if (count > READ_TOGETHER) count = READ_TOGETHER;
+    for (size_t i = 0; i < count; i++) {
+        chunks[i] = load(string, first + i, true, out + i * CHUNK_SIZE);
+        prefetch_bytes(chunks[i], CHUNK_SIZE);
+    }
+    for (size_t i = 0; i < count; i++)
+        memmove(out + i * CHUNK_SIZE, chunks[i], CHUNK_SIZE);
+    return count * CHUNK_SIZE;
 }
 
 void paged_string_read(struct collection *string, uint64_t offset, size_t size, uint8_t *out)
@@ -146,6 +172,10 @@ void paged_string_read(struct collection *string, uint64_t offset, size_t size, 
     while (size > 0 && enter(string, offset / CHUNK_SIZE)) {
         size_t share = share_of(offset, size);
         memcpy(out, string->string.chunk + offset % CHUNK_SIZE, share);
+        if (size - share >= CHUNK_SIZE) {
+            share += read_chunks(
+                string, offset / CHUNK_SIZE + 1, (size - share) / CHUNK_SIZE, out + share);
+        }
         out += share;
         offset += share;
         size -= share;

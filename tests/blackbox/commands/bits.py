@@ -3,6 +3,7 @@
 recorded.py compares their replies."""
 
 import os
+import random
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -61,6 +62,45 @@ def test_a_cached_count_is_believed_until_the_registers_change():
             check(client.must("PFCOUNT", "h") == 77 and client.must("PFCOUNT", "h", "h") == 1)
             client.must(*change)
             check(client.must("PFCOUNT", "h") == 2, change)
+
+
+def test_a_remembered_count_follows_every_change():
+    """PFCOUNT of two keys remembers nothing, and so is the measure."""
+    counts = [["PFCOUNT", "h"], ["PFCOUNT", "h"], ["PFCOUNT", "h", "absent"]]
+    with Node(args=["--http", "off"]) as node:
+        client = node.client()
+        for size in (10, 5000):
+            client.must_all([["PFADD", "h", *range(size)], ["PFADD", "other", *range(-300, 0)]])
+            added = [["PFADD", "h", *range(10000 + 50 * i, 10050 + 50 * i)] for i in range(6)]
+            for change in (added[0], ["SETRANGE", "h", 5, "x"], added[1], ["PFMERGE", "h", "other"], ["COPY", "other", "h", "REPLACE"],
+                           ["SWAPDB", 0, 1], ["SWAPDB", 0, 1], ["PFADD", "h", *range(size)]):
+                client.must(*change)
+                check(len({client.must(*count) for count in counts}) == 1, size, change[:3])
+            replies = client.pipeline([["MULTI"], added[2], *counts, added[3], *counts, added[4], ["EXEC"]])[-1]
+            check(len(set(replies[1:4])) == 1 and len(set(replies[5:8])) == 1 and replies[1] < replies[5], replies)
+            check(len({client.must(*count) for count in counts}) == 1 and client.must("PFCOUNT", "h") > replies[5])
+            client.must("FLUSHALL")
+            check(client.must("PFCOUNT", "h") == 0)
+
+
+def test_long_bitmaps_plain_and_in_pages():
+    rng = random.Random(1)
+    with Node(args=["--http", "off"]) as node:
+        client = node.client()
+        for size in (20000, 300000, 1100000):
+            a = rng.randbytes(size // 3) + bytes(size // 3) + b"\xff" * 3000 + rng.randbytes(size // 3)
+            b = bytes(size // 2) + b"\x10" + bytes(5000) + rng.randbytes(777)
+            client.must_all([["DEL", "a", "b"], ["SETRANGE", "a", 0, a], ["SETRANGE", "b", 0, b]])
+            x, y = (int.from_bytes(each.ljust(len(a), b"\0"), "big") for each in (a, b))
+            for operation, sources, result in (("AND", "ab", x & y), ("XOR", "ab", x ^ y), ("DIFF", "ab", x & ~y), ("ONE", "bab", x & ~y)):
+                check(client.must("BITOP", operation, "to", *sources) == len(a))
+                check(client.must("GET", "to") == result.to_bytes(len(a), "big"), operation, size)
+            bits = format(x, f"0{8 * len(a)}b")
+            for first in (3, 8 * (size // 3) + 5, 16 * (size // 3) + 1):
+                last = rng.randrange(first, len(bits))
+                check(client.must("BITCOUNT", "a", first, last, "BIT") == bits.count("1", first, last + 1), size, first, last)
+                for bit in "01":
+                    check(client.must("BITPOS", "a", bit, first, last, "BIT") == bits.find(bit, first, last + 1), size, first, last)
 
 
 def test_a_transaction_sees_its_own_strings():
