@@ -557,11 +557,12 @@ static bool begins_page(const uint8_t *key)
 /* A walk that skims reads the front of each entry of a leaf, and then mostly the next page of the file. */
 static void leaf_prefetch(const uint8_t *key)
 {
-    enum { PAGE = 4096, LOWER = 12, FIRST = 16, NODES_MAX = 64 };
+    enum { PAGE = 4096, LOWER = 12, FIRST = 16, NODES_MANY = 16, NODES_MAX = 64 };
     const uint8_t *page = key - (uintptr_t)key % PAGE;
     for (size_t at = FIRST; at < load_u16(page + LOWER) && at < FIRST + 2 * NODES_MAX; at += 2)
         prefetch_line(page + load_u16(page + at) + CACHE_LINE / 4);
-    prefetch_line(page + PAGE);
+    bool is_dense = load_u16(page + LOWER) >= FIRST + 2 * NODES_MANY; /* most lines have a front */
+    prefetch_bytes(page + PAGE, is_dense ? PAGE - 1 : 0);
 }
 
 static __attribute__((noinline)) void go_on(struct cursor *cursor)

@@ -271,7 +271,7 @@ static bool walk_committed(void *ctx, struct bytes stored, const struct value *v
     walk->position->range = walk->range;
     walk->position->key_size = (uint16_t)key.size;
     memcpy(walk->position->key, key.at, key.size);
-    struct value shown = *value;
+    struct value shown; /* a copy would stall on the stores that have just made the value */
     if (walk->view == NODE_PENDING) {
         const struct pending_entry *entry;
         const struct group *group = group_of(&walk->node->host, walk->range);
@@ -280,14 +280,19 @@ static bool walk_committed(void *ctx, struct bytes stored, const struct value *v
             return true;
         case PENDING_VALUE:
             shown = pending_value(walk->node, entry);
+            value = &shown;
             break;
         case PENDING_MISS:
             break;
         }
     }
-    if (has_expired(walk->node, walk->range, walk->bucket, &shown)) return true;
-    shown.version += walk->version_base;
-    if (!walk->each(walk->ctx, key, &shown)) walk->stopped = true;
+    if (has_expired(walk->node, walk->range, walk->bucket, value)) return true;
+    if (walk->version_base != 0) {
+        shown = *value;
+        shown.version += walk->version_base;
+        value = &shown;
+    }
+    if (!walk->each(walk->ctx, key, value)) walk->stopped = true;
     return !walk->stopped;
 }
 
