@@ -23,25 +23,6 @@ enum {
     AT_ONCE = 16 << 20,
 };
 
-struct kv_read {
-    struct kv *kv;
-    struct kv_read *next;
-    struct map_node *root;
-    bool active;
-    struct sim_cursor *cursors;
-    struct decompressor decompressor;
-};
-
-struct sim_cursor {
-    struct kv_read *read;
-    struct sim_cursor *next;
-    uint16_t range;
-    struct kv_skim skim;
-    struct buffer plain;
-    size_t name_size; /* 0: before the first */
-    uint8_t name[NAME_MAX_BYTES];
-};
-
 struct kv_write {
     struct kv *kv;
     struct map_node *root;

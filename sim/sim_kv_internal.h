@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "sim/sim_map.h"
+#include "storage/compression.h"
 #include "storage/effect.h"
 
 /* How the simulated store names its entries in the map. */
@@ -72,5 +73,24 @@ static inline void map_del(struct map_node **root, uint32_t space, struct bytes 
     struct bytes name = name_of(name_at, space, key);
     *root = sim_map_remove(*root, name);
 }
+
+struct kv_read {
+    struct kv *kv;
+    struct kv_read *next;
+    struct map_node *root;
+    bool active;
+    struct sim_cursor *cursors;
+    struct decompressor decompressor;
+};
+
+struct sim_cursor {
+    struct kv_read *read;
+    struct sim_cursor *next;
+    uint16_t range;
+    struct kv_skim skim;
+    struct buffer plain;
+    size_t name_size; /* 0: before the first */
+    uint8_t name[NAME_MAX_BYTES];
+};
 
 #endif
