@@ -252,8 +252,9 @@ static bool has_gap(const struct actor *actor, unsigned topic, const struct sent
     const struct pubsub_actors *all = actor->state;
     const struct listening *subscription = &all->subscriptions[actor->which][topic];
     const struct sent *first = all->messages.at + subscription->first;
-    /* the leader's message arrives even if its client's node has died with earlier ones; sim_messages.c checks that */
-    bool is_of_leader = message->scripted &&
+    /* The leader's message arrives even if its client's node has died with earlier ones, or does not know of the
+     * subscription yet; sim_messages.c checks those. */
+    bool is_of_leader = (message->scripted || (before != NULL && before->scripted)) &&
         node_bucket_range(actor->cluster->machines[actor->machine].node, ACTOR_BUCKET) != 0;
     bool linked = before != NULL && !is_of_leader && before->sent_ns > subscription->known_ns &&
         actor->cluster->now_ns - before->sent_ns < (uint64_t)KEPT_MS * MILLISECOND;
