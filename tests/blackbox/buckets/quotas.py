@@ -325,7 +325,8 @@ def test_hot_keys_survive_a_writer_through_another_node():
                 check(reader.must("DBSIZE") <= 1010 + LEADERS, "over the bound")
         left = reader.must("EXISTS", *hot)
         check(left >= 90, "hot keys were evicted", left)  # it samples
-        check(sum(int(field(node.client(), "evicted_keys")) for node in cluster) == 12100 - reader.must("DBSIZE"))
+        evicted = 12100 - reader.must("DBSIZE")
+        eventually(lambda: all(int(field(node.client(), "evicted_keys")) == evicted for node in cluster), what="the cluster's count")
 
 
 @labels("long")

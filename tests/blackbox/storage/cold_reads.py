@@ -111,7 +111,7 @@ def check_reads(entry: Node, leader: Node) -> None:
         loop, reader = (now - then for now, then in zip(waits(leader), before))
         check(reader > 2 * loop, kind, f"the loop has waited {loop} times, and the reader {reader} times")
     check(client.must("HLEN", "hash") == KEYS - ROUND)
-    check(b"cmdstat_incr:calls=%d," % ROUND in client.must("INFO", "commandstats"), "an EXEC that starts over counts once")
+    check(b"cmdstat_incr:calls=%d," % ROUND in entry.client().must("INFO", "commandstats"), "an EXEC that starts over counts once")
 
 
 @labels("races")
