@@ -109,7 +109,9 @@ static void add_to_sparse(struct call *call, const struct string *string)
         }
         changed = changed || added == HLL_CHANGED;
     }
-    if (changed && !call_put(call, string->key, bytes_of(copy, size), string->expires_ms)) return;
+    struct value value = {.bytes = bytes_of(copy, size), .expires_ms = string->expires_ms};
+    struct value old = {.bytes = bytes_of(string->at, string->size), .version = string->version};
+    if (changed && !call_rewrite(call, string->key, &value, &old)) return;
     if (changed) call_notify(call, NOTIFY_STRING, "pfadd", string->key);
     answer_integer(&call->answer, changed);
 }

@@ -29,13 +29,21 @@ bool level_prepare(struct node *node, uint16_t level)
     return true;
 }
 
+/* Call before the cluster version may rise. */
+static void note_unmarked_readers(struct node *node)
+{
+    uint16_t level = node->membership.table.level;
+    if (level >= LEVEL_PROGRAMS && level < LEVEL_KEY_PATCHES)
+        node->unmarked_lsn = node->host.log.durable + 1;
+}
+
 enum err level_open(struct node *node, char *detail, size_t detail_size)
 {
     const struct members *table = &node->membership.table;
     struct release program = *node->config.release;
     char why[MEMBERS_DETAIL_MAX];
     node->membership.prepared = RELEASE_FIRST;
-    whole_values_note_level(node);
+    note_unmarked_readers(node);
     program.lowest = RELEASE_FIRST; /* the level may have risen since */
     if (!members_understand(table, &program, why))
         return err_explain(ERR_UNSUPPORTED, detail, detail_size, "%s", why);
@@ -75,7 +83,7 @@ void level_tick(struct node *node)
     bool soon = node->host.now_ns - membership->level_ns < (uint64_t)LOOK_MS * 1000000;
     if (soon && !membership->alone) return;
     membership->level_ns = node->host.now_ns;
-    whole_values_note_level(node);
+    note_unmarked_readers(node);
     if (table->level != membership->told_level && table->level > RELEASE_FIRST)
         log_info("cluster protocol version in use", "protocol=%u", table->level);
     membership->told_level = table->level;

@@ -741,8 +741,6 @@ bool mend_on_message(struct group *group, uint16_t from, const struct message *m
 /* whole_values.c */
 /* Stores new marks and removes expired ones; some times a second. */
 void whole_values_tend(struct node *node);
-/* Call at the start and in each tick, before the cluster version may rise. */
-void whole_values_note_level(struct node *node);
 void whole_values_free(struct node *node);
 
 /* past.c: replica_hooks.awaited */

@@ -49,8 +49,9 @@ uint8_t *node_rewrite_in(struct node *node, uint16_t range, uint16_t bucket, str
  * value with the same id as the one that it replaces leaves no GC task. */
 uint8_t *node_put_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *value);
-/* Like node_put_as(), for a client's key that changes little: the WAL may get a patch. `old` is the key's value as the
- * transaction has read it in the pending view, and its bytes must not have been released. */
+/* Like node_put_as(), for a client's key that changes little: the WAL may get a patch. Ask node_may_patch_key()
+ * first. `old` is the key's value as the transaction has read it in the pending view, and its bytes must not have been
+ * released. */
 uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *value, const struct value *old);
 /* Like node_put_as(), but also copies the value. */

@@ -1,5 +1,4 @@
 #include "cluster/node/txn_internal.h"
-#include "cluster/node/whole_values.h"
 #include "storage/patch.h"
 
 /* A transaction puts whole values, and the pending view and the leader's memtable get them so. Only the entry that is
@@ -76,9 +75,8 @@ uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, str
     const struct value *value, const struct value *old)
 {
     ASSERT(bucket < NODE_BUCKETS_MAX && range != META_RANGE && range <= node->config.ranges);
-    bool patches = patch_may_give(bucket, value->bytes.size) && has_memory(node) &&
-        node_may_patch_key(node, range, bucket, key, value->flags) &&
-        follows(node, range, bucket, key, old);
+    ASSERT(patch_may_give(bucket, value->bytes.size));
+    bool patches = has_memory(node) && follows(node, range, bucket, key, old);
     uint8_t *at = node_put_as(node, range, bucket, key, value);
     if (at == NULL || !patches) return at;
     struct txn_effect *put = put_with(node, at);

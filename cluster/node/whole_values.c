@@ -5,6 +5,7 @@
 #include "base/units.h"
 #include "cluster/node/node_internal.h"
 #include "cluster/node/regroup.h"
+#include "storage/patch.h"
 
 /* A mark's record has the key NUMBERS_WHOLE_PREFIX | u16 bucket | prefix, and no value. Renewals stay in the leader's
  * memory, so a reader causes one write for each range, however long it reads. A new leader renews all marks.
@@ -161,24 +162,20 @@ bool node_is_watched(struct node *node, uint16_t range, uint16_t bucket, struct 
     return false;
 }
 
-void whole_values_note_level(struct node *node)
-{
-    uint16_t level = node->membership.table.level;
-    if (level >= LEVEL_PROGRAMS && level < LEVEL_KEY_PATCHES)
-        node->unmarked_lsn = node->host.log.durable + 1;
-}
-
 bool node_may_patch_key(
-    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, uint8_t flags)
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
 {
     uint8_t at[PREFIX_AT + PREFIX_MAX];
-    if (node_level(node) < LEVEL_KEY_PATCHES || node->unmarked_lsn != 0) return false;
+    if (!patch_may_give(bucket, value->bytes.size) || node_level(node) < LEVEL_KEY_PATCHES ||
+        node->unmarked_lsn != 0)
+        return false;
     const struct range_marks *marks = marks_of(node, range);
     if (marks == NULL || node_has_older_backup(node)) return false;
     return marks->all.count == 0 ||
         (find(marks, key_of(NODE_ALL_BUCKETS, NO_PREFIX, at)) == NULL &&
             find(marks, key_of(NODE_ALL_BUCKETS, NO_PATCHES, at)) == NULL &&
-            (value_type(flags) != TYPE_STRING || !node_is_watched(node, range, bucket, key)));
+            (value_type(value->flags) != TYPE_STRING ||
+                !node_is_watched(node, range, bucket, key)));
 }
 
 bool node_mark_prefix(struct node *node, uint16_t range, uint16_t bucket, struct bytes prefix)

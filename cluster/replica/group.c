@@ -767,7 +767,8 @@ void group_on_append(struct replica_host *host, uint16_t from, const struct mess
     if (logs) log_accepted(group, &accept, raft_message.index, &run);
     if (run.count > 0) group->lags = raft_message.commit > group->raft.last + THROTTLE_CAUGHT_UP;
     /* the leader waits for the write, not for the apply; later messages may need the meta range's state */
-    carry_out(group, logs && group->id != META_RANGE && host->turn.patched_bytes <= PATCHED_BYTES_MAX);
+    carry_out(
+        group, logs && group->id != META_RANGE && host->turn.patched_bytes <= PATCHED_BYTES_MAX);
 }
 
 /* ---- messages out ---- */

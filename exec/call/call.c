@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/progress.h"
 #include "cluster/node/level.h"
+#include "cluster/node/whole_values.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/crossings.h"
 #include "exec/call/hooks.h"
@@ -193,9 +194,10 @@ static uint8_t *put_in_range(
     /* a rollback would leave other clients' watches marked */
     if (watch_touch(call->host, call->bucket, key)) call->may_start_over = false;
     uint16_t range = call_range_of(call, key);
-    uint8_t *at = old != NULL && old->bytes.size > 0
-        ? node_rewrite_as(call->node, range, call->bucket, key, value, old)
-        : node_put_as(call->node, range, call->bucket, key, value);
+    bool may_patch = old != NULL && old->bytes.size > 0 &&
+        node_may_patch_key(call->node, range, call->bucket, key, value);
+    uint8_t *at = may_patch ? node_rewrite_as(call->node, range, call->bucket, key, value, old)
+                            : node_put_as(call->node, range, call->bucket, key, value);
     if (at == NULL) call_refuse_no_room(call, ERR_TOO_LARGE);
     return at;
 }
@@ -269,7 +271,8 @@ bool call_put_value(struct call *call, struct bytes key, const struct value *val
     return call_rewrite(call, key, value, NULL);
 }
 
-bool call_set_expiry(struct call *call, struct bytes key, const struct value *old, int64_t expires_ms)
+bool call_set_expiry(
+    struct call *call, struct bytes key, const struct value *old, int64_t expires_ms)
 {
     struct value value = *old;
     value.expires_ms = expires_ms;

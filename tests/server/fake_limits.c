@@ -4,6 +4,7 @@
 #include "cluster/node/membership.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/txn.h"
+#include "cluster/node/whole_values.h"
 
 /* The fake node has no large transactions and no long commands. */
 
@@ -196,6 +197,13 @@ void node_stays_add_buckets(const struct node *node, uint16_t range, struct buck
     (void)node;
     (void)range;
     (void)set;
+}
+
+bool node_may_patch_key(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    (void)node, (void)range, (void)bucket, (void)key, (void)value;
+    return false;
 }
 
 uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,

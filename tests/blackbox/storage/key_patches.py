@@ -116,7 +116,7 @@ def test_a_small_change_logs_few_bytes_and_survives_a_kill() -> None:
             ("GETEX", "session", "EX", 9000), ("APPEND", "note", "x"), ("SETRANGE", "note", 9, "x"), ("SETBIT", "note", 9, 1),
             ("BITFIELD", "note", "INCRBY", "u8", 80, 3), ("HSET", "hash", words[40], "x"), ("HINCRBY", "hash", "visits", 1),
             ("HDEL", "hash", words[2]), ("SADD", "set", "x"), ("SREM", "set", words[9]), ("LPUSH", "list", "x"), ("RPOP", "list"),
-            ("ZADD", "zset", 99, "x"), ("ZPOPMIN", "zset"), ("XADD", "stream", "*", "field", "x"),
+            ("ZADD", "zset", 99, "x"), ("ZPOPMIN", "zset"), ("XADD", "stream", "*", "field", "x"), ("PFADD", "hll", "x"),
             ("EVALSHA", client.must("SCRIPT", "LOAD", SCRIPT), 1, "note")]
         large = [(command, size) for command in changes if (size := logged_for(client, command)) > LOGGED_MAX]
         check(not large, "these commands log too many bytes:", large)
