@@ -95,7 +95,8 @@ static bool has_doubt(const struct node *node)
     if (!uses_record(node)) {
         return !node->membership.alone &&
             (!node_is_announced(node) ||
-                (self->stalled_ns != 0 && !has_passed(node, self->stalled_ns, NODE_MASTER_WAIT_MS)));
+                (self->stalled_ns != 0 &&
+                    !has_passed(node, self->stalled_ns, NODE_MASTER_WAIT_MS)));
     }
     return self->replied_ns == 0 || self->is_cut_off || wants_change(node) ||
         !member_is_connected(node, master) || master_is_gone(node, master);

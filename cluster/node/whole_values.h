@@ -17,8 +17,8 @@ bool node_must_log_whole(struct node *node, uint16_t range, uint16_t bucket, uin
 /* Returns whether a changefeed may have marked the key. */
 bool node_is_watched(struct node *node, uint16_t range, uint16_t bucket, struct bytes key);
 /* Returns whether all readers of the log can do with an EFFECT_PATCH_KEY for this value. */
-bool node_may_patch_key(
-    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value);
+bool node_may_patch_key(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
+    const struct value *value);
 /* Adds or renews a mark, which is heeded at once and stored within a tick. Returns whether the mark is
  * committed. Safe within a transaction. */
 bool node_mark_prefix(struct node *node, uint16_t range, uint16_t bucket, struct bytes prefix);

@@ -104,7 +104,7 @@ Test(effect, nonsense_is_corrupt_not_a_crash)
     const struct {
         size_t at;
         uint8_t byte;
-    } damages[] = {{0, 0}, {0, EFFECT_PATCH + 1}, {7, 0xff}, {11, 0xff}, {8, 0xf0}};
+    } damages[] = {{0, 0}, {0, EFFECT_PATCH_KEY + 1}, {7, 0xff}, {11, 0xff}, {8, 0xf0}};
     for (size_t i = 0; i < sizeof damages / sizeof *damages; i++) {
         uint8_t bad[64];
         memcpy(bad, good, size);
