@@ -36,6 +36,7 @@ struct snapshot {
     struct sources *sources;
     uint16_t range;
     uint64_t index, size; /* of the range, when the snapshot was opened */
+    uint64_t whole_from; /* likewise; up to there, any entry may have patched a key unnoticed */
     struct kv_read *read;
     struct chunk_slot ring[RING];
 
@@ -106,7 +107,8 @@ static bool may_be_patched(
 {
     return stored_decode_key(key).kind == NODE_PART_BUCKETS ||
         (patch_may_give(load_u16_be(key.at), value->bytes.size) &&
-            value->version <= snapshot->sources->config.key_patched[snapshot->range]);
+            (value->version <= snapshot->whole_from ||
+                value->version <= snapshot->sources->config.key_patched[snapshot->range]));
 }
 
 static bool is_left_out(
@@ -254,6 +256,7 @@ enum err sources_open(struct sources *sources, uint16_t range, struct range_meta
         err = usable(snapshot, &meta);
         if (err == OK) err = ops->size(snapshot->read, range, &snapshot->size);
         if (err == OK) snapshot->index = meta.index;
+        if (err == OK) snapshot->whole_from = meta.whole_from;
         ops->read_reset(snapshot->read);
         if (err == OK) err = add(sources, snapshot);
         if (err != OK) ops->read_end(snapshot->read);

@@ -337,3 +337,33 @@ Test(patch, a_snapshot_has_the_keys_that_were_patched_after_its_index_but_none_p
     snapshot_close(snapshot);
     replica_destroy(&replica);
 }
+
+Test(patch, a_snapshot_has_the_patched_keys_of_entries_that_its_source_has_yet_to_apply_again)
+{
+    enum { KEYS = 26 };
+    struct replica replica = {.chunk_puts = 10};
+    struct range_meta meta;
+    struct snapshot *snapshot;
+    struct bytes chunk;
+    uint64_t entries, bytes, versions[KEYS];
+    replica_create(&replica);
+    for (int i = 0; i < KEYS; i++)
+        versions[i] = write_key(&replica, (char[]){(char)('a' + i), '\0'}, 0);
+    replica_checkpoint(&replica);
+    lsn_t checkpointed = replica.seen;
+    for (int i = 0; i < KEYS; i++)
+        (void)write_key(&replica, (char[]){(char)('a' + i), '\0'}, versions[i]);
+    engine_checkpoint(replica.engine, ignore, NULL);
+    (void)engine_checkpoint_step(replica.engine);
+    replica_crash(&replica);
+    replica.held = checkpointed;
+    replica_open(&replica);
+    cr_assert_eq(snapshot_open(replica.engine, RANGE, &meta, &snapshot), OK);
+    cr_assert(meta.index == versions[KEYS - 1] && meta.whole_from > meta.index);
+    while (snapshot_next(snapshot, &chunk) != ERR_NOT_FOUND)
+        replica_poll(&replica);
+    snapshot_progress(snapshot, &entries, &bytes);
+    cr_expect_eq(entries, KEYS);
+    snapshot_close(snapshot);
+    replica_destroy(&replica);
+}
