@@ -126,16 +126,20 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
     return opened->collection;
 }
 
-struct collection *call_still_open(const struct call *call)
+struct collection *call_still_open(const struct call *call, struct value *value_out)
 {
-    bool is_open = call->in_series && call->collections != NULL && call->collections->first != NULL;
-    return is_open ? call->collections->first->collection : NULL;
+    if (!call->in_series || call->collections == NULL || call->collections->first == NULL)
+        return NULL;
+    const struct opened *opened = call->collections->first;
+    *value_out = (struct value){.expires_ms = opened->expires_ms, .version = opened->old.version};
+    return opened->collection;
 }
 
 struct collection *call_open_among(struct call *call, struct bytes key, uint32_t types)
 {
     struct value value;
-    if (call_still_open(call) != NULL) return call_still_open(call);
+    struct collection *left_open = call_still_open(call, &value);
+    if (left_open != NULL) return left_open;
     if (!has_collections(call)) return NULL;
     enum err found = (types == 1u << TYPE_HASH ? call_get_stored : call_get_any)(call, key, &value);
     if (found == ERR_REPLIED) return NULL;

@@ -25,8 +25,8 @@ struct collection *call_open_value(struct call *call, struct bytes key, const st
 /* Opens an empty collection that replaces the key's value. */
 struct collection *call_create(
     struct call *call, struct bytes key, uint8_t type, int64_t expires_ms);
-/* Returns what the previous command of a series has left open, or NULL. */
-struct collection *call_still_open(const struct call *call);
+/* Returns what the previous command of a series has left open, or NULL. *value_out gets its expiry and version. */
+struct collection *call_still_open(const struct call *call, struct value *value_out);
 /* Stores an open collection now, and closes it. */
 bool call_store(struct call *call, const struct collection *collection);
 /* Discards the changes to an open collection. */

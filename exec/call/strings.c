@@ -58,8 +58,10 @@ enum err string_open(struct call *call, struct bytes key, struct string *string_
 {
     struct value value;
     *string_out = string_new(call, key);
-    string_out->pages = call_still_open(call);
+    string_out->pages = call_still_open(call, &value);
     if (string_out->pages != NULL) {
+        string_out->expires_ms = value.expires_ms;
+        string_out->version = value.version;
         string_out->size = paged_string_size(string_out->pages);
         return OK;
     }

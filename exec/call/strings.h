@@ -15,7 +15,7 @@ struct string {
     struct bytes key;
     uint64_t size;
     int64_t expires_ms;
-    uint64_t version; /* 0: the string is new, or a series has left it open */
+    uint64_t version; /* 0: the string is new */
     struct collection *pages; /* NULL: the string is plain, and its bytes are at `at` */
     const uint8_t *at;
     uint8_t *copy; /* the same bytes, once they are writable */

@@ -295,6 +295,16 @@ def test_strings_stay_plain_for_an_older_continuous_backup():
         check(node.http("GET", "/backup/cut", headers=new)[2][8] == 8 and b"upgrade `duramen backup`" not in node.http("GET", "/status")[2])
 
 
+def test_a_string_that_leaves_its_pages_within_a_series_keeps_its_expiry():
+    keys = [f"bits:{i}" for i in range(20)]  # on a busy machine, a series may end after its first command
+    with Node() as node, node.client() as client:
+        client.must_all([each for key in keys for each in (("SETRANGE", key, 9000, "x" * 2000), ("EXPIRE", key, 9000))])
+        check(node.http("POST", "/backup/verified?log_age_ms=0", headers={"User-Agent": "duramen/0.8.0"})[0] == 200)
+        for key in keys:
+            client.must_all([("SETBIT", key, 0, 0), ("SETBIT", key, 0, 1)])
+            check(client.must("TTL", key) > 0, key, "has lost its expiry")
+
+
 @labels("long")
 def test_the_continuous_backup_of_the_last_release_goes_on():
     folder, older = temp_folder(), released(V0_8)
