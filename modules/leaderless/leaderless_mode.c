@@ -54,7 +54,7 @@ static enum err page_records(struct op_host *host, uint16_t range, uint16_t buck
     struct prefixed visit = {.prefix = prefix, .left = limit, .each = each, .ctx = ctx};
     bool done = false;
     (void)keys_only; /* only the bytes of a record say whether its key exists */
-    if (after.at == NULL || bytes_compare(after, prefix) < 0) after = prefix;
+    if (after.at == NULL ? prefix.size > 0 : bytes_compare(after, prefix) < 0) after = prefix;
     /* the prefix itself may be a key */
     bool from = after.at == prefix.at && prefix.size > 0;
     struct node_position position = {.only_range = range};

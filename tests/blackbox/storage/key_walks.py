@@ -55,6 +55,15 @@ def test_a_walk_does_not_read_a_large_value() -> None:
         check(client.must("DEL", "key") == 1)
 
 
+def test_a_page_begins_with_the_empty_key() -> None:
+    with Node() as node, node.client() as client:
+        for mode in ("leader", "quorum", "gossip"):
+            client.must("BUCKET", "CREATE", mode, "MODE", mode)
+            client.must_all([("SELECT", mode), ("SET", "", 1), ("SET", "a", 1)])
+            for words, keys in (([""], [b"", b"a"]), (["", "AFTER", ""], [b"a"]), (["a"], [b"a"])):
+                check([entry[0] for entry in client.must("DURAMEN.PAGE", *words)[0]] == keys, mode, words)
+
+
 def test_a_damaged_header_hides_no_key() -> None:
     with Node(args=PLAIN) as node:
         store(node, 20000)
