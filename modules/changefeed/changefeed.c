@@ -425,7 +425,12 @@ static bool peek(struct changefeed *feed, enum event_kind *kind_out, struct foun
         *kind_out = EVENT_CHANGE;
         if (find(feed, found)) {
             if (!lacks_value(feed, &found->change)) return true;
-            begin_anew(feed, "the values since the position were not kept for this prefix");
+            if (feed->in_tail) { /* the tail did not ask for this value, but the store may still have it */
+                feed->in_tail = false;
+                ask_own(feed, (uint16_t)(feed->position.first + found->which));
+            } else {
+                begin_anew(feed, "the values since the position were not kept for this prefix");
+            }
             return false;
         }
         found->change = (struct change){.kind = CHANGE_CLEAR, .key = feed->request.prefix};

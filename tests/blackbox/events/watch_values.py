@@ -230,8 +230,9 @@ def test_a_restore_and_an_import_log_values():
 
 
 def test_a_position_of_another_prefix_gets_values_or_a_reset():
-    with Node() as node, node.client() as client:
-        position = position_of(node, "w:")
+    """The first feed stays open, so the node has the changes in memory, without the values of other prefixes."""
+    with Node() as node, node.client() as client, Watch(node, "w:") as first:
+        position = first.position
         client.must_all([("APPEND", key, "x" * 5000) for key in ("w:narrow", "other")])
         with Watch(node, "other", position) as watch:
             check(watch.next().get("value") == "x" * 5000)
