@@ -19,10 +19,10 @@ static int64_t wall_ms(struct node *node)
  * only roughly: the WAL's last files are readable in any case, and a gap costs only a new full backup. */
 static void note_restorable(struct node *node, int64_t time_ms)
 {
-    enum { SKEW_MS = 2000, EXPECTED_MS = 10000 };
+    enum { SKEW_MS = 2000 };
     struct node_backups *backups = &node->backups;
     node->membership.restorable_ms = time_ms;
-    node->host.cache.read_until_ms = node->host.now_mono_ms + EXPECTED_MS;
+    cache_expect_reads(&node->host);
     if (time_ms < backups->sampled_ms + SKEW_MS && backups->sampled_ms <= wall_ms(node)) return;
     backups->shipped = backups->sampled;
     backups->sampled = node->host.log.durable;

@@ -16,10 +16,16 @@ enum err node_past(struct node *node, uint16_t range, uint64_t index, bool reads
     return group == NULL ? ERR_GAP : past_read(group, index, reads_log, each, ctx);
 }
 
+void node_expect_past(struct node *node)
+{
+    cache_expect_reads(&node->host);
+}
+
 void node_keep_past(struct node *node, uint16_t range, uint64_t index)
 {
     struct group *group = group_of(&node->host, range);
     if (group == NULL) return;
+    node_expect_past(node);
     if (group->kept_from == 0 || index < group->kept_from) group->kept_from = index;
     node->host.at_rest[range] = false; /* catchup_keep_after() skips groups at rest */
 }

@@ -13,6 +13,8 @@ enum err node_past(struct node *node, uint16_t range, uint64_t index, bool reads
 /* At the leader: makes the WAL retain the entries from `index` on, as for a follower. The lowest index counts, until a
  * call with 0 releases them. */
 void node_keep_past(struct node *node, uint16_t range, uint64_t index);
+/* For some seconds, new entries stay in memory for node_past(), also on a single node. */
+void node_expect_past(struct node *node);
 /* Leader: as throttle_hold_range() in cluster/replica/throttle.h, for a reader that must not fall behind. */
 void node_hold_writes(struct node *node, uint16_t range, uint64_t progress_ns);
 /* Returns the value for node_execution.awaits that wakes an RPC when this replica has applied another entry. */

@@ -75,13 +75,20 @@ static void prefetch_victim(const struct replica_host *host)
         prefetch_bytes(*RING_FIRST(&group->entries.ring), PREFETCH_ROW);
 }
 
-/* Without followers or a backup only changefeeds read old entries, so a large budget is not used up for them. */
+void cache_expect_reads(struct replica_host *host)
+{
+    enum { EXPECTED_MS = 10000 };
+    host->cache.read_until_ms = host->now_mono_ms + EXPECTED_MS;
+}
+
+/* Without followers, a backup or a changefeed nobody reads old entries. So new ones get their memory while the CPU's
+ * cache still has it. */
 static size_t limit_for(const struct replica_host *host, const struct group *group)
 {
-    enum { ALONE_SHARE = 4, LARGE = 1 << 20 };
+    enum { UNREAD_BYTES = 128 << 10 };
     if (host->now_mono_ms < host->cache.read_until_ms) return host->cache.max;
     bool alone = group != NULL && group->leading && group->raft.progress_count == 0;
-    return alone && host->cache.max > LARGE ? host->cache.max / ALONE_SHARE : host->cache.max;
+    return alone && host->cache.max > UNREAD_BYTES ? UNREAD_BYTES : host->cache.max;
 }
 
 void cache_evict(struct replica_host *host)
@@ -101,6 +108,7 @@ void cache_evict(struct replica_host *host)
             release(&host->cache, entry, EVICTED_KEPT);
         } else {
             (void)cached_push(host, id); /* there is room: one was just taken out */
+            if (host->cache.bytes + host->proposals.memory <= host->cache.max) return;
         }
     }
 }

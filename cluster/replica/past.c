@@ -251,6 +251,7 @@ enum err past_read(
     struct group *group, uint64_t index, bool reads_log, past_entry_fn *each, void *ctx)
 {
     ASSERT(index > 0 && group->id < group->host->group_slots);
+    cache_expect_reads(group->host);
     if (index <= group->applied && entries_get(&group->entries, index) == NULL)
         return read_log(group, index, reads_log, each, ctx);
     for (; index <= group->applied; index++) {

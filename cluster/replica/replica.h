@@ -249,7 +249,7 @@ struct host_proposals {
 /* cache.c: entries in memory */
 enum { BLOCK_UNIT = 512, BLOCK_SIZES = 32 };
 struct host_cache {
-    uint64_t read_until_ms; /* so long a continuous backup is expected to read the entries */
+    uint64_t read_until_ms; /* see cache_expect_reads() */
     RING(uint16_t) order; /* group ids, one per entry, oldest first */
     size_t bytes, max;
     struct entry *blocks[BLOCK_SIZES]; /* unused, by their room in BLOCK_UNITs; linked by `whole` */
@@ -400,6 +400,8 @@ void group_keep(struct group *group, struct entry *entry);
 struct entry *cache_new_entry(struct host_cache *cache, size_t size, size_t room);
 /* Takes the `whole` from an entry that is applied. */
 void group_drop_whole(struct group *group, struct entry *entry);
+/* For some seconds, a node without followers keeps old entries too. */
+void cache_expect_reads(struct replica_host *host);
 /* Frees old entries until the proposals have room. */
 void cache_evict(struct replica_host *host);
 void cache_deinit(struct host_cache *cache);

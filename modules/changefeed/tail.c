@@ -251,6 +251,7 @@ static void tail_turn(struct op_host *host)
         return;
     }
     note_readers(tail);
+    node_expect_past(host->node);
     for (uint16_t range = 1; range <= tail->count; range++) {
         struct followed *followed = &tail->ranges[range - 1];
         if (!followed->rpc.active && !followed->needs_request && node_serves(host->node, range)) {
