@@ -63,6 +63,12 @@ static struct mark *find(const struct range_marks *marks, struct bytes key)
     return NULL;
 }
 
+static bool has_mark_for_all(const struct range_marks *marks, struct bytes prefix)
+{
+    uint8_t at[PREFIX_AT + PREFIX_MAX];
+    return marks->all.count > 0 && find(marks, key_of(NODE_ALL_BUCKETS, prefix, at)) != NULL;
+}
+
 /* NULL: no memory. */
 static struct mark *add(struct range_marks *marks, struct bytes key)
 {
@@ -140,13 +146,12 @@ static struct range_marks *marks_of(struct node *node, uint16_t range)
 
 bool node_must_log_whole(struct node *node, uint16_t range, uint16_t bucket, uint64_t version)
 {
-    uint8_t at[PREFIX_AT + PREFIX_MAX];
     const struct range_marks *marks = marks_of(node, range);
     if (marks == NULL || node_has_older_backup(node)) return true;
     if (version != 0 &&
         version - version_base(layout_of(node, range, bucket)) < marks->rewrites_before)
         return true;
-    return marks->all.count > 0 && find(marks, key_of(NODE_ALL_BUCKETS, NO_PREFIX, at)) != NULL;
+    return has_mark_for_all(marks, NO_PREFIX);
 }
 
 bool node_is_watched(struct node *node, uint16_t range, uint16_t bucket, struct bytes key)
@@ -165,17 +170,13 @@ bool node_is_watched(struct node *node, uint16_t range, uint16_t bucket, struct 
 bool node_may_patch_key(
     struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
 {
-    uint8_t at[PREFIX_AT + PREFIX_MAX];
     if (!patch_may_give(bucket, value->bytes.size) || node_level(node) < LEVEL_KEY_PATCHES ||
         node->unmarked_lsn != 0)
         return false;
     const struct range_marks *marks = marks_of(node, range);
     if (marks == NULL || node_has_older_backup(node)) return false;
-    return marks->all.count == 0 ||
-        (find(marks, key_of(NODE_ALL_BUCKETS, NO_PREFIX, at)) == NULL &&
-            find(marks, key_of(NODE_ALL_BUCKETS, NO_PATCHES, at)) == NULL &&
-            (value_type(value->flags) != TYPE_STRING ||
-                !node_is_watched(node, range, bucket, key)));
+    return !has_mark_for_all(marks, NO_PREFIX) && !has_mark_for_all(marks, NO_PATCHES) &&
+        (value_type(value->flags) != TYPE_STRING || !node_is_watched(node, range, bucket, key));
 }
 
 bool node_mark_prefix(struct node *node, uint16_t range, uint16_t bucket, struct bytes prefix)
@@ -249,6 +250,11 @@ void whole_values_tend(struct node *node)
     for (uint16_t range = 1; range <= (uint16_t)node->config.ranges; range++) {
         struct range_marks *marks = node_serves(node, range) ? marks_of(node, range) : NULL;
         if (marks == NULL) continue;
+        /* readers from before an upgrade get a mark too, because that outlasts a restart */
+        if (node->unmarked_lsn != 0 && node_level(node) >= LEVEL_KEY_PATCHES &&
+            !has_mark_for_all(marks, NO_PATCHES))
+            (void)node_mark_prefix(node, range, NODE_ALL_BUCKETS, NO_PATCHES);
+        if (marks->all.count > 0) cache_expect_reads(&node->host); /* a reader may resume */
         LIST_EACH (&marks->all, struct mark, link, mark) {
             if (mark->needed_lsn == 0 && node->host.groups[range]->applied > mark->renewed_index)
                 mark->needed_lsn = node->host.log.durable;
