@@ -60,6 +60,13 @@ static bool may_follow(const struct call *first, const struct series *series, ui
         command_admit(call.node, next, call.size) == OK;
 }
 
+static bool has_key_of(
+    const struct call *first, const struct resp_queue *queue, const struct resp_command *command)
+{
+    return command->result == RESP_COMMAND && command->argc >= 2 &&
+        bytes_equal(resp_queue_argv(queue, command)[1], first->argv[1]);
+}
+
 static uint32_t find_commands(const struct call *first, struct series *series)
 {
     const struct resp_queue *queue = series->queue;
@@ -68,11 +75,10 @@ static uint32_t find_commands(const struct call *first, struct series *series)
     series->commands[0] = first->command;
     for (; queue->next + count < queue->end; count++) {
         const struct resp_command *command = &queue->commands[queue->next + count];
-        if (command->result != RESP_COMMAND || command->argc < 2) break;
-        const struct bytes *argv = resp_queue_argv(queue, command);
         bytes += command->size;
-        if (!bytes_equal(argv[1], first->argv[1]) || bytes > SERIES_BYTES) break;
-        series->commands[count] = command_resolve(command->argc, argv, NULL);
+        if (!has_key_of(first, queue, command) || bytes > SERIES_BYTES) break;
+        series->commands[count] =
+            command_resolve(command->argc, resp_queue_argv(queue, command), NULL);
         if (series->commands[count] != first->command && !may_follow(first, series, count)) break;
     }
     return count;
@@ -127,6 +133,8 @@ static void answer_all(struct call call, struct series *series, ticket_t ticket)
 
 uint32_t series_run(const struct call *first, const struct resp_queue *queue)
 {
+    const struct resp_command *second = &queue->commands[queue->next + 1];
+    if (queue->next + 1 == queue->end || !has_key_of(first, queue, second)) return 0;
     struct series series = {.queue = queue};
     series.count = find_commands(first, &series);
     if (series.count < 2 || !call_has(first, MODE_PAGES) || !is_unobserved(first)) return 0;
