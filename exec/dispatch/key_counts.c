@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "cluster/node/level.h"
 #include "cluster/node/membership.h"
+#include "cluster/node/past.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
 #include "exec/call/module.h"
@@ -130,9 +131,7 @@ static uint64_t scan_slice(struct node *node, uint16_t range, struct range_count
 /* Changes with the range's data; never 0. */
 static uint64_t state_of(const struct node *node, uint16_t range)
 {
-    struct node_range status;
-    node_range_status(node, range, &status);
-    return status.applied + 1;
+    return node_applied(node, range) + 1;
 }
 
 /* Scans until the counts are exact or the budget is used up. False: the time is over, which is `until_ns` or, if that
@@ -304,15 +303,18 @@ static bool scan_local(const struct call *call, uint64_t began_ns, bool hurries,
 
 static void add_all(const struct call *call, uint64_t began_ns, struct key_counts *sum)
 {
-    for (uint32_t range = 1; range <= node_ranges(call->node); range++) {
-        const struct range_counts *counts = &call->host->key_counts[range];
-        enum source source = source_of(call, began_ns, (uint16_t)range);
-        for (size_t id = 0; source != SOURCE_NONE && id < counts->buckets.count; id++) {
-            uint16_t database = node_database_of(call->node, (uint16_t)id);
-            if (database == DATABASES_MAX) continue;
+    const struct range_counts *all = call->host->key_counts;
+    for (size_t id = 0; id < all[1].buckets.count; id++) {
+        uint16_t database = node_database_of(call->node, (uint16_t)id);
+        if (database == DATABASES_MAX) continue;
+        uint16_t only = node_bucket_range(call->node, (uint16_t)id);
+        uint32_t last = only != 0 ? only : node_ranges(call->node);
+        for (uint32_t range = only != 0 ? only : 1; range <= last; range++) {
+            enum source source = source_of(call, began_ns, (uint16_t)range);
+            if (source == SOURCE_NONE) continue;
             struct key_count count = source == SOURCE_LOCAL
-                ? count_local(call->node, (uint16_t)range, counts, (uint16_t)id)
-                : counts->buckets.at[id].remote;
+                ? count_local(call->node, (uint16_t)range, &all[range], (uint16_t)id)
+                : all[range].buckets.at[id].remote;
             sum->of[database].keys += count.keys;
             sum->of[database].expiring += count.expiring;
         }

@@ -433,7 +433,7 @@ enum err report_info(struct server *server, struct call *call, struct buffer *ou
     const struct bytes *names = call->argv + 1;
     uint32_t count = call->argc - 1, keyspace = info_meant(bytes_of_text("keyspace"));
     struct key_counts key_counts;
-    struct sample sample;
+    struct sample sample = {0};
     bool has_document = count == 1 && !client->is_sentinel;
     bool status = has_document && bytes_is_word(names[0], "status");
     if (status || (has_document && bytes_is_word(names[0], "activity")))
@@ -448,7 +448,7 @@ enum err report_info(struct server *server, struct call *call, struct buffer *ou
     /* health checks send a plain INFO, which should not wait for other nodes without need */
     if ((wanted & keyspace) != 0 && !key_counts_get(call, wanted == keyspace, &key_counts))
         return ERR_AGAIN;
-    sample_take(server, &sample);
+    if (wanted != keyspace) sample_take(server, &sample);
     sample.key_counts = &key_counts;
     sample.client = client;
     sample.quota = quota_figures(&server->op, client->bucket);
