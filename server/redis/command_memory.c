@@ -11,7 +11,7 @@ static void run_memory_usage(struct call *call)
 {
     enum { OVERHEAD = 48 }; /* of an entry beside its bytes */
     struct value value;
-    int64_t samples = 64;
+    int64_t samples = 5; /* as in Redis */
     for (uint32_t i = 3; i < call->argc; i++) {
         if (!argument_is(call->argv[i], "samples") || i + 1 >= call->argc) {
             reply_syntax_error(call);
