@@ -274,9 +274,9 @@ void page_locate(struct work *work, struct page *page, uint32_t count)
     page->rest = bytes_of(at, (size_t)(end - at));
 }
 
-/* For a walk over a set or a sorted set: locates and decodes the next item in one step. False: it is no short member
- * without a value, or is the last item, behind which the page must end. */
-static inline bool take_next_member(struct page *page, struct item *item)
+/* For a walk: locates and decodes the next item of a leaf in one step. False: its member or value is not short, or it
+ * is the last item, behind which the page must end. */
+static inline bool take_next_element(struct page *page, struct item *item)
 {
     const uint8_t *at = page->rest.at;
     if (page->located + 1 >= page->count || page->rest.size == 0 || (*at & (0x80 | FAR)) != 0)
@@ -284,15 +284,16 @@ static inline bool take_next_member(struct page *page, struct item *item)
     bool numbered = (*at & NUMBERED) != 0;
     size_t first = 1 + (numbered ? sizeof(double) : 0), end = first + (*at >> 2);
     double number = 0;
-    if (end >= page->rest.size || at[end] != 0) return false;
+    if (end >= page->rest.size || (at[end] & (0x80 | FAR)) != 0) return false;
+    size_t value_size = at[end] >> 1;
     if (numbered) memcpy(&number, at + 1, sizeof number);
-    if (isnan(number)) return false;
+    if (value_size >= page->rest.size - end || isnan(number)) return false;
     *item = (struct item){.member = bytes_of(at + first, end - first),
         .number = number,
-        .value = bytes_of(at + end + 1, 0),
+        .value = bytes_of(at + end + 1, value_size),
         .numbered = numbered,
         .whole = true};
-    page->rest = bytes_skip(page->rest, end + 1);
+    page->rest = bytes_skip(page->rest, end + 1 + value_size);
     if (page->intact > page->located) page->intact = page->located;
     page->places[page->located++].size = 0;
     return true;
@@ -301,7 +302,7 @@ static inline bool take_next_member(struct page *page, struct item *item)
 struct item *page_decode_item(struct work *work, struct page *page, uint32_t index)
 {
     struct item *item = &page->items[index];
-    if (index == page->located && page->height == 0 && take_next_member(page, item)) return item;
+    if (index == page->located && page->height == 0 && take_next_element(page, item)) return item;
     page_locate(work, page, index + 1);
     if (page_has_decoded(page, index)) return item;
     struct bytes rest = bytes_at(page, page->places[index]);
