@@ -89,8 +89,8 @@ static void hand_over(struct group *group, uint16_t asks)
     }
 }
 
-/* What is written is the key's last state in this leader's log: it is from the pending view, and no other command runs
- * between the look and the proposal. */
+/* The leader writes the key's last state in its log: it reads the pending view, and no other command runs between that
+ * read and the proposal. */
 static void write_again(struct group *group, uint16_t bucket, struct bytes key, struct value value)
 {
     struct node *node = node_of(group->host);
@@ -123,8 +123,8 @@ bool mend_on_message(struct group *group, uint16_t from, const struct message *m
     struct value value;
     enum err err = node_get_in(node, NODE_PENDING, group->id, bucket, key, &value);
     if (err == ERR_CORRUPT) hand_over(group, from);
-    if (err != OK) return true; /* a key that is gone goes there as well */
-    /* One that was written since is on its way there, unless that was by a patch, which mends nothing. */
+    if (err != OK) return true; /* the follower will apply the delete, too */
+    /* A newer put repairs the follower by itself, but a patch does not. */
     const struct bucket_layout *layout = layout_of(node, group->id, bucket);
     uint64_t version = load_u64(body.at) + (layout != NULL ? layout->version_base : 0);
     if (value.version <= version || patch_may_give(bucket, value.bytes.size))

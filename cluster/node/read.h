@@ -36,7 +36,7 @@ struct node_position {
     uint16_t only_range; /* 0: all ranges of this node */
     uint16_t range; /* 0: from the start */
     bool keys_only; /* the visitor uses no bytes of values: see struct engine_keys */
-    uint32_t unwanted_types; /* as there, and so is the next */
+    uint32_t unwanted_types; /* this field and the next are those of struct engine_keys */
     bool *is_listed;
     uint16_t key_size;
     uint8_t key[EFFECT_KEY_MAX]; /* the walk goes on after this key */

@@ -224,8 +224,9 @@ static void add_part_or_chore(struct mover *mover, const struct effect *effect)
     if (key != NULL) node_move_id(key, adopted->slot);
 }
 
-/* The target's pages have other versions, so it gets whole ones, as they are now. If that is newer than the entry, or
- * the page is gone, a later entry follows for it. */
+/* The target's values have other versions, so it gets whole ones, as they are now. If a value is newer than the entry,
+ * or a page is gone, a later entry follows for it. A key that has expired is deleted in the target, where it may have
+ * an older expiry. */
 static void add_patched(struct mover *mover, const struct effect *effect)
 {
     struct bytes rest = effect->value;
@@ -233,27 +234,18 @@ static void add_patched(struct mover *mover, const struct effect *effect)
     uint8_t at[EFFECT_KEY_MAX];
     while (patch_next(&rest, &patch) == OK) {
         struct bytes key = patch_put(effect, &patch, at).key;
-        struct value page = {0};
+        struct value value = {0};
         enum err err = node_get_in(
-            mover->host->node, NODE_COMMITTED, mover->range, effect->bucket, key, &page);
-        struct effect put = effect_of(effect->bucket, key, &page);
-        if (err == OK) add_part_or_chore(mover, &put);
-        if (err != OK && err != ERR_NOT_FOUND) fail(mover, RANGE_LOST, err_text(err));
-    }
-}
-
-/* Likewise for a key. One that has expired is deleted in the target, where it may have an older expiry. */
-static void add_patched_key(struct mover *mover, const struct effect *effect)
-{
-    struct value value = {0};
-    enum err err = node_get_in(
-        mover->host->node, NODE_COMMITTED, mover->range, effect->bucket, effect->key, &value);
-    struct effect current = effect_of(effect->bucket, effect->key, &value);
-    if (err == ERR_NOT_FOUND) current.kind = EFFECT_DELETE;
-    if (err == OK || err == ERR_NOT_FOUND) {
-        add_key(mover, &current, mover->has_field_expiry);
-    } else {
-        fail(mover, RANGE_LOST, err_text(err));
+            mover->host->node, NODE_COMMITTED, mover->range, effect->bucket, key, &value);
+        struct effect current = effect_of(effect->bucket, key, &value);
+        if (err == ERR_NOT_FOUND) current.kind = EFFECT_DELETE;
+        if (err != OK && err != ERR_NOT_FOUND) {
+            fail(mover, RANGE_LOST, err_text(err));
+        } else if (effect->kind == EFFECT_PATCH_KEY) {
+            add_key(mover, &current, mover->has_field_expiry);
+        } else if (err == OK) {
+            add_part_or_chore(mover, &current);
+        }
     }
 }
 
@@ -285,10 +277,8 @@ static bool take_entry(void *ctx, const struct past_entry *entry)
         if (rule != ON_REGROUP_MOVE || stored.staged || stored.owner != mover->source) continue;
         if (effect.kind == EFFECT_CLEAR_BUCKET) {
             fail(mover, RANGE_LOST, "the bucket was flushed");
-        } else if (effect.kind == EFFECT_PATCH) {
+        } else if (effect_is_patch(&effect)) {
             add_patched(mover, &effect);
-        } else if (effect.kind == EFFECT_PATCH_KEY) {
-            add_patched_key(mover, &effect);
         } else if (stored.kind != NODE_KEY_BUCKETS) {
             add_part_or_chore(mover, &effect);
         } else {
