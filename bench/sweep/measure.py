@@ -8,12 +8,13 @@ import shutil
 import signal
 import time
 import urllib.request
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from bench.peers.one_core import Server, cpu_seconds
 from bench.runner.client import Client, ask
 from bench.runner.lab import Failure
+from bench.sweep import stages
 from bench.sweep.load import PIPELINE, Load
 from bench.sweep.rows import AGAINST_REDIS, BACKGROUND, PEER_OPERATIONS, SCRIPTS, SETTINGS, Data
 
@@ -79,6 +80,7 @@ class Round:
         self.load = Load(lab.folder)
         self.servers: dict[str, Server] = {}
         self.runs = 0
+        self.loads: dict[str, tuple[str, int, float, bytes]] = {}  # by row: the arguments of the node's run()
 
     def start(self, name: str) -> Server:
         if name == "duramen":
@@ -152,6 +154,16 @@ class Round:
             logged_after = logged
         return Cost(used / operations * 1e6, (logged_after - logged) / operations, traffic / operations)
 
+    def profile(self, row: str) -> Mapping[str, float]:
+        """Returns the share of each stage in one more run of a row that was measured."""
+        ours = self.servers["duramen"]
+
+        def run() -> None:
+            self.run(ours, *self.loads[row])
+            wait_until_idle(ours)
+
+        return stages.profile(ours.process.pid, self.lab.path("perf.data"), run)
+
     def measure(self, row: str) -> tuple[Cost, Cost]:
         """Duramen's cost and the peer's. Slow operations get fewer clients, so that each sends several pipelines."""
         data, ours, peer = self.data, self.servers["duramen"], self.servers[peer_of(row)]
@@ -165,5 +177,6 @@ class Round:
         clients = max(1, min(most, int(self.lab.seconds / slowest / PIPELINE / 2)))
         if row in data.writes:
             wait_until_idle(ours)
+        self.loads[row] = sides[0][1], clients, self.lab.seconds, dump
         our_cost, their_cost = (self.cost(server, row, operation, clients, dump) for server, operation in sides)
         return our_cost, their_cost

@@ -20,9 +20,10 @@ from bench.runner.table import Row, table_lines
 from bench.sweep import summary
 from bench.sweep.measure import Cost, Round, peer_of
 from bench.sweep.rows import AGAINST_REDIS, DATA_SETS, Data
-from bench.sweep.summary import FLOOR, Result, figure, growth_of
+from bench.sweep.summary import FLOOR, Profile, Result, figure, growth_of
 
 measured: list[list[Result]] = []  # each row's results, by size
+profiles: dict[str, list[Profile]] = {}  # of each data set's rows below the floor
 
 
 def names_of(data: Data, row: str, size: int) -> set[str]:
@@ -34,6 +35,10 @@ def is_new_redis(program: str) -> bool:
     said = subprocess.run([program, "--version"], capture_output=True, text=True, check=False).stdout if shutil.which(program) else ""
     match = re.match(r"Redis server v=(\d+)\.(\d+)", said)
     return match is not None and (int(match[1]), int(match[2])) >= (8, 8)
+
+
+def median_of(rounds: list[Result]) -> Result:
+    return sorted(rounds, key=Result.ratio)[(len(rounds) - 1) // 2]
 
 
 def describe(cost: Cost) -> str:
@@ -63,12 +68,16 @@ def data_rows(data: Data, lab: Any) -> Iterator[Any]:
             with this.loaded(rows):
                 for row in rows:
                     try:
-                        rounds.setdefault((row, size), []).append(Result(row, size, data.rows()[row], *this.measure(row)))
+                        each = rounds.setdefault((row, size), [])
+                        each.append(Result(row, size, data.rows()[row], *this.measure(row)))
+                        if lab.options.profile and len(each) == lab.rounds and median_of(each).ratio() < FLOOR:
+                            profile = median_of(each), this.profile(row)
+                            profiles.setdefault(data.name, []).append(profile)
                     except Failure as reason:
                         failures.append(f"{row}-{size}: {reason}")
     lab.raw.update({each[0].label(): [dataclasses.asdict(result) for result in each] for each in rounds.values() if each})
     for row in data.rows():
-        if sizes := [sorted(each, key=Result.ratio)[(len(each) - 1) // 2] for size in data.keys if (each := rounds.get((row, size)))]:
+        if sizes := [median_of(each) for size in data.keys if (each := rounds.get((row, size)))]:
             measured.append(sizes)
             yield from table_rows(sizes)
     if failures:
@@ -79,6 +88,7 @@ def data_rows(data: Data, lab: Any) -> Iterator[Any]:
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--plot", metavar="FILE.svg", help="draw the distribution of the ratios")
+    parser.add_argument("--profile", action="store_true", help=f"profile the rows below {FLOOR} with perf")
 
 
 def set_defaults(options: argparse.Namespace) -> None:
@@ -99,4 +109,4 @@ def plot(results: Results, path: str) -> None:
 
 SUITE = Suite({data.name: functools.partial(data_rows, data) for data in DATA_SETS}, seconds=0.05, add_flags=add_flags,
               set_defaults=set_defaults, method=lambda _: " of each server's CPU time; B: bytes of WAL or AOF", plot=plot,
-              lines=worst_first, summary=lambda: summary.lines(measured))
+              lines=worst_first, summary=lambda: summary.lines(measured) + summary.profile_lines(profiles))

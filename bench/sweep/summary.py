@@ -2,10 +2,11 @@
 
 import dataclasses
 import statistics
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from bench.sweep.measure import Cost
 from bench.sweep.rows import KEYSPACE, STORE_WHOLE, WALKS
+from bench.sweep.stages import REST, STAGES
 
 FLOOR = 0.5
 LOGARITHM = 2  # from 100 to 10,000 a logarithm doubles
@@ -26,6 +27,9 @@ class Result:
 
     def ratio(self) -> float:
         return float(self.peer.cpu_us / self.ours.cpu_us)
+
+
+Profile = tuple[Result, Mapping[str, float]]  # with the share of each stage
 
 
 @dataclasses.dataclass(frozen=True)
@@ -81,3 +85,23 @@ def lines(rows: Sequence[Sequence[Result]]) -> list[str]:
                [[f"`{growth.name}`", *(figure(factor) + " ×" for factor in (*growth.cpu, *growth.logged)), "yes" if growth.is_whole else ""]
                 for growth in growing]),
     ]
+
+
+def bound_of(profile: Profile) -> float:
+    """The ratio if durability and paging cost nothing."""
+    result, shares = profile
+    return result.ratio() / max(shares[REST], 0.01)
+
+
+def profile_lines(by_data_set: Mapping[str, Sequence[Profile]]) -> list[str]:
+    """A line of Markdown for each data set, with the mean shares of its rows."""
+    if not by_data_set:
+        return []
+    rows = [[name, " ".join(dict.fromkeys(f"`{result.name}`" for result, _ in profiles)), figure(min(result.ratio() for result, _ in profiles)),
+             *(f"{statistics.mean(shares[stage] for _, shares in profiles):.0%}" for stage in (*STAGES, REST)),
+             figure(min(map(bound_of, profiles)))] for name, profiles in by_data_set.items()]
+    short = [f"`{profile[0].label()}` ({figure(bound_of(profile))})"
+             for profiles in by_data_set.values() for profile in profiles if bound_of(profile) < FLOOR]
+    return [f"Profiles of the rows below {FLOOR}. A bound is the ratio with only the rest of the CPU time:",
+            *table(["data set", "rows", "lowest ratio", *STAGES, REST, "lowest bound"], rows),
+            f"Bounds below {FLOOR}: {', '.join(short) or 'none'}."]

@@ -10,7 +10,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, "..", "blackbox"), os.path.join(HERE, "..", "..")]
 from bench.peers import chart  # noqa: E402
 from bench.runner.lab import Failure  # noqa: E402
-from bench.sweep import measure, summary  # noqa: E402
+from bench.sweep import measure, stages, summary  # noqa: E402
 from bench.sweep.load import Load, commands_of  # noqa: E402
 from bench.sweep.rows import DATA_SETS, EXEMPT, KEYSPACE  # noqa: E402
 from lib import Node, check, main, temp_folder  # noqa: E402
@@ -84,6 +84,16 @@ def test_the_load_follows_cursors_and_reports_errors():
             check(False, "an error inside a reply went unnoticed")
         except Failure as reason:
             check("not an integer" in str(reason), reason)
+
+
+def test_a_profile_gives_each_sample_one_stage():
+    samples = [(7, "ffffffff81 page_fault", "5a run_get"), (7, "5b page_locate.part.0", "5c run_hget"), (8, "5d pwritev"),
+               (7, "5b tree_insert", "5e group_apply")]
+    shares = stages.shares_of("\n\n".join("\n".join(map(str, sample)) for sample in samples), 7)
+    check(shares == {"WAL": 0.25, "memtable": 0.25, "pages": 0.25, "store": 0, "rest": 0.25}, shares)
+    results = [summary.Result(name, 100, "", measure.Cost(cpu, 0, 0), measure.Cost(1, 0, 0)) for name, cpu in (("a", 4), ("b", 10))]
+    lines = summary.profile_lines({"set": [(result, shares) for result in results]})
+    check(lines[-1] == "Bounds below 0.5: `b-100` (0.40)." and "| set | `a` `b` | 0.10 | 25% |" in lines[-3], lines)
 
 
 def test_summary():
