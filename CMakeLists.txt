@@ -84,8 +84,8 @@ endif()
 if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set(way base/buffer base/bytes base/crc32c base/hash base/histogram base/list base/table wal/record wal/wal storage/effect
     storage/engine storage/engine_patch storage/engine_prefetch storage/engine_read storage/key_index storage/kv_lmdb
-    storage/kv_value storage/memtable storage/memtable_arena storage/memtable_tree storage/patch storage/row_cache
-    types/collection/collection types/collection/hints
+    storage/kv_value storage/memtable storage/memtable_arena storage/memtable_tree storage/orphans storage/patch storage/row_cache
+    types/collection/collection types/collection/hints types/collection/tree_write cluster/node/whole_values
     types/collection/page types/collection/parts types/collection/stream types/collection/tree types/collection/work resp/answer
     resp/resp resp/resp_queue cluster/map/map cluster/node/bucket cluster/node/numbers cluster/node/queue cluster/node/read
     cluster/node/clock cluster/node/long_command cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view
@@ -100,6 +100,14 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     commands/elements commands/keyspace commands/zset_combine resp/glob server/core/clients server/core/share
     server/observe/buckets server/redis/batch server/redis/conn server/redis/operations server/redis/session
     server/redis/session_input server/redis/session_memory server/redis/session_output)
+  # A build with a profile also takes the time for the less common commands.
+  if(DURAMEN_PROFILE)
+    list(APPEND way types/collection/order types/collection/paged_string types/collection/stream_form types/collection/stream_group
+      types/collection/sweep types/rdb/packed types/rdb/read types/rdb/reader types/rdb/write types/rdb/writer storage/expiry_heap
+      cluster/node/use_record exec/call/encoding exec/call/score exec/call/watch exec/dispatch/block commands/bitmap
+      commands/collection_scan commands/expire commands/expiry commands/field_expiry commands/key commands/set commands/stream
+      commands/stream_group commands/stream_pending commands/stream_read commands/stream_write commands/zset_range)
+  endif()
   list(TRANSFORM way APPEND .c)
   set(folders base wal storage types resp cluster exec commands server)
   set_property(SOURCE ${way} DIRECTORY ${folders} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects -O3)
