@@ -2,7 +2,7 @@
 #include "commands/families.h"
 
 /* Expiry. A key's expiry is an absolute time of the node that leads its range, fixed when the command
- * is evaluated. Setting it stores the value again, but the WAL gets only a patch. */
+ * is evaluated. Setting it is mostly a renewal, which copies no value (storage/patch.h). */
 
 static void run_expire(struct call *call)
 {
@@ -22,7 +22,7 @@ static void run_expire(struct call *call)
         return;
     }
     when += base;
-    enum err found = call_get_any(call, call->argv[1], &value);
+    enum err found = call_get_header(call, call->argv[1], &value);
     if (found == ERR_REPLIED) return;
     if (found == ERR_NOT_FOUND || !expire_allowed(options, value.expires_ms, when)) {
         answer_integer(&call->answer, 0);
@@ -59,7 +59,7 @@ static void run_ttl(struct call *call)
 static void run_persist(struct call *call)
 {
     struct value value;
-    enum err found = call_get_any(call, call->argv[1], &value);
+    enum err found = call_get_header(call, call->argv[1], &value);
     if (found == ERR_REPLIED) return;
     bool persists = found == OK && value.expires_ms != 0;
     if (persists && !call_set_expiry(call, call->argv[1], &value, 0)) return;
@@ -78,24 +78,24 @@ static void run_time(struct call *call)
 
 const struct command commands_expire[] = {
     {"expire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
-        "key seconds [NX|XX|GT|LT]", "1.0.0", "O(size of the value)",
-        "Set a key's time to live in seconds", .variant = EXPIRY_SECONDS},
+        "key seconds [NX|XX|GT|LT]", "1.0.0", "O(1)", "Set a key's time to live in seconds",
+        .variant = EXPIRY_SECONDS, .kind = KIND_HEADER},
     {"expireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
-        "key time [NX|XX|GT|LT]", "1.2.0", "O(size of the value)",
+        "key time [NX|XX|GT|LT]", "1.2.0", "O(1)",
         "Set the expiration for a key as a UNIX timestamp",
-        .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE},
+        .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE, .kind = KIND_HEADER},
     {"expiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "7.0.0", "O(1)",
         "Get the expiration Unix timestamp for a key", .variant = EXPIRY_SECONDS | EXPIRY_ABSOLUTE,
         .kind = KIND_HEADER},
     {"persist", 2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_persist, "key", "2.2.0",
-        "O(size of the value)", "Remove the expiration from a key"},
+        "O(1)", "Remove the expiration from a key", .kind = KIND_HEADER},
     {"pexpire", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
-        "key ms [NX|XX|GT|LT]", "2.6.0", "O(size of the value)",
-        "Set a key's time to live in milliseconds"},
+        "key ms [NX|XX|GT|LT]", "2.6.0", "O(1)", "Set a key's time to live in milliseconds",
+        .kind = KIND_HEADER},
     {"pexpireat", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_expire,
-        "key time-ms [NX|XX|GT|LT]", "2.6.0", "O(size of the value)",
+        "key time-ms [NX|XX|GT|LT]", "2.6.0", "O(1)",
         "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
-        .variant = EXPIRY_ABSOLUTE},
+        .variant = EXPIRY_ABSOLUTE, .kind = KIND_HEADER},
     {"pexpiretime", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(READ), run_ttl, "key", "7.0.0", "O(1)",
         "Get the expiration Unix timestamp for a key in milliseconds", .variant = EXPIRY_ABSOLUTE,
         .kind = KIND_HEADER},

@@ -221,7 +221,7 @@ static void run_getex(struct call *call)
         if (!expire_now(call)) return;
     } else if (expires || ((request.options & SET_PERSIST) != 0 && value.expires_ms != 0)) {
         struct value stored;
-        if (call_get_any(call, call->argv[1], &stored) != OK) return;
+        if (call_get_header(call, call->argv[1], &stored) != OK) return;
         if (!call_set_expiry(call, call->argv[1], &stored, expires_ms)) return;
         call_notify(call, NOTIFY_GENERIC, expires ? "expire" : "persist", call->argv[1]);
     }

@@ -20,6 +20,7 @@ enum {
     COUNT_MAX = 1200,
     COPIED_MAX = 100,
     REMOVED_MAX = 30,
+    RENEWED_MAX = 40,
     POPPED_MAX = 5, /* the answer has to fit what DURAMEN.ONCE remembers */
     LIVES_MS_MAX = 1000,
 };
@@ -445,6 +446,14 @@ static void draw_expiry(const struct draw *draw)
     draw->key->doomed = true;
 }
 
+/* The key outlives the run. */
+static void draw_renewal(const struct draw *draw)
+{
+    begin(draw->command, "PEXPIRE", draw->key, true);
+    say_number(draw->command, INT64_C(1) << 40);
+    resp_integer(&draw->command->answer, 1);
+}
+
 /* All keys but the last have one hash tag. COPY copies, and so does RENAME from one tag to another. */
 static void draw_move(const struct draw *draw)
 {
@@ -645,6 +654,9 @@ static draw_fn *choose(const struct draw *draw)
         return draw_add;
     }
     if (key->doomed) return below(draw, 2) == 0 ? draw_delete : draw_overwrite;
+    /* only a value without pages is renewed, and all fields of a hash may have expired */
+    if (key->elements.count <= RENEWED_MAX && key->type != TYPE_HASH && below(draw, 4) == 0)
+        return draw_renewal;
     if (key->type == TYPE_STRING) {
         if (!draw->shelf->edits_strings || below(draw, (size_t)2 * WHOLE) == 0) return draw_delete;
         if (below(draw, WHOLE) == 0) return below(draw, 4) == 0 ? draw_overwrite : draw_move;

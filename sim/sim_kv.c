@@ -465,6 +465,14 @@ static enum err sim_put_packed(
     const struct map_node *old = map_get(write->root, range, key);
     int64_t old_ms = old == NULL ? 0 : kv_value_expires(sim_map_value(old));
     write->replaced = old != NULL;
+    struct buffer room = {0};
+    struct value renewed = *value, before = {.flags = VALUE_LOST};
+    if (value_lacks_bytes(value)) {
+        if (old != NULL) (void)!kv_value_decode(range, key, sim_map_value(old), &before);
+        enum err err = kv_value_renew(&renewed, &before, &room);
+        ASSERT(err == OK);
+        value = &renewed;
+    }
     markers_follow(write, range, key, old, value);
     if (old == NULL) count_change(write, range, key, 1);
     if (old_ms != value->expires_ms) {
@@ -475,6 +483,7 @@ static enum err sim_put_packed(
     struct bytes name = name_of(name_at, range, key);
     struct map_node *fresh = sim_map_node(name, kv_value_size(value));
     kv_value_encode(fresh->data + fresh->key_size, range, key, value);
+    buffer_deinit(&room);
     write->root = sim_map_insert(write->root, fresh);
     return OK;
 }

@@ -630,7 +630,7 @@ enum err layer_apply(
         .version = version,
         .flags = effect->flags,
     };
-    if (owner != NULL && owner->compresses) {
+    if (owner != NULL && owner->compresses && !value_lacks_bytes(&value)) {
         owner->packed.size = 0;
         value = compression_try_pack(
             owner->config.kv->compression(owner->kv), effect->range, &value, &owner->packed);
@@ -641,7 +641,7 @@ enum err layer_apply(
 }
 
 /* The bottom store will change by this effect. */
-static void uncache(struct engine *engine, const struct effect *effect)
+static void uncache(struct engine *engine, const struct effect *effect, uint64_t version)
 {
     uint8_t stored[KEY_SIZE_MAX_STORED];
     if (row_cache_bytes(&engine->cache) == 0) return;
@@ -650,7 +650,14 @@ static void uncache(struct engine *engine, const struct effect *effect)
         return;
     }
     struct bytes key = effect_stored_key(stored, effect->bucket, effect->key);
-    row_cache_drop(&engine->cache, key_index_hash(engine->config.io->seed, effect->range, key));
+    uint32_t hash = key_index_hash(engine->config.io->seed, effect->range, key);
+    struct value value = {
+        .bytes = effect->value, .expires_ms = effect->expires_ms, .version = version};
+    if (value_lacks_bytes(&value)) {
+        row_cache_renew(&engine->cache, hash, effect->range, key, &value);
+    } else {
+        row_cache_drop(&engine->cache, hash);
+    }
 }
 
 /* Whether older layers have a key is this node's own affair: replicas checkpoint at different moments. */
@@ -669,8 +676,13 @@ static enum err apply(struct engine *engine, const struct effect *effect, uint64
 
 static enum err apply_effect(struct engine *engine, const struct effect *effect, uint64_t index)
 {
+    const struct memtable *memtable = engine->active.memtable;
+    uint64_t count = memtable_count(memtable);
     TRY(apply(engine, effect, index));
-    uncache(engine, effect);
+    /* a key whose bytes were in the memtable already has no row */
+    if (effect->kind != EFFECT_PUT || memtable_count(memtable) != count ||
+        memtable_has_renewals(memtable))
+        uncache(engine, effect, index);
     orphans_note_effect(&engine->orphans, effect, engine->seals + 1);
     if (effect->key.size + 2 > KV_KEY_HEAD) engine->active.long_bytes += effect->key.size;
     if (engine->image != NULL) image_on_effect(engine->image, effect, index);

@@ -209,9 +209,12 @@ struct bytes engine_random_stored_key(
 
 /* Makes engine->read usable: a snapshot that lasts until engine_read_done(). */
 enum err engine_reading(struct engine *engine) MUST_CHECK;
-/* engine_get(); a value of the bottom store enters the row cache only if it `caches`. */
-enum err engine_look_up(struct engine *engine, uint16_t range, struct bytes key, bool caches,
-    struct value *value_out) MUST_CHECK;
+/* engine_get() or engine_get_header(); a value of the bottom store enters the row cache only if it `caches`. */
+enum err engine_look_up(struct engine *engine, uint16_t range, struct bytes key,
+    enum unpack unpacks, bool caches, struct value *value_out) MUST_CHECK;
+/* Returns whether the memtables have only a renewal of the key, whose bytes are then in the bottom store. */
+bool engine_is_renewed(
+    const struct engine *engine, uint16_t range, struct bytes key, struct value *renewal_out);
 /* Only the active layer has the key, with a value. False also if that cannot be known. */
 bool engine_is_recent(struct engine *engine, uint16_t range, struct bytes key);
 /* Takes the numbers of keys in a range from the store, after which its seals count. */

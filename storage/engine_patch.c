@@ -29,9 +29,17 @@ enum err engine_patched(
     uint8_t stored[KEY_SIZE_MAX_STORED];
     struct bytes key = effect_stored_key(stored, put->bucket, put->key);
     struct value base = {0};
-    enum err err = engine_look_up(engine, put->range, key, false, &base);
+    bool renews =
+        patch->age == 0 && !value_needs_bytes(put->flags) && !image_takes_effects(engine->image);
+    enum err err = engine_look_up(
+        engine, put->range, key, renews ? UNPACK_FOR_HEADER : UNPACK_ALL, false, &base);
     if (err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT) return err;
-    if (err == OK && base.version == index - patch->age) {
+    bool is_base = err == OK && base.version == patch_base(patch, index);
+    if (is_base && renews && base.bytes.size == patch->number) {
+        put->value = bytes_of(NULL, base.bytes.size);
+        return OK;
+    }
+    if (is_base && !renews) {
         enum err applied = patch_apply(patch, base.bytes, &engine->patched);
         if (applied == OK) put->value = buffer_view(&engine->patched);
         if (applied != ERR_CORRUPT) return applied;

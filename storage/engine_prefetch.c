@@ -50,16 +50,27 @@ static bool prefetch_layer(const struct layer *layer, const struct prefetch_key 
             memtable_cleared(layer->memtable, key->range, load_u16_be(key->key.at)));
 }
 
+/* On a cold store, a renewal must not hide that the bytes are on disk. */
+static bool prefetch_layers(struct engine *engine, const struct prefetch_key *key)
+{
+    struct value renewal;
+    return (prefetch_layer(&engine->active, key) || prefetch_layer(&engine->sealed, key)) &&
+        !(engine_is_cold(engine) && !key->is_header &&
+            engine_is_renewed(engine, key->range, key->key, &renewal));
+}
+
 /* Reads a key's pages into the page cache, and ends the batch like engine_prefetch(). */
-static uint64_t probe_key(struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key)
+static uint64_t probe_key(
+    struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool is_header)
 {
     uint8_t at[KEY_SIZE_MAX_STORED];
     struct bytes stored = effect_stored_key(at, bucket, key);
     struct prefetch_key sought = {.key = stored,
         .range = range,
+        .is_header = is_header,
         .hash = key_index_hash(engine->config.io->seed, range, stored)};
-    bool is_known = prefetch_layer(&engine->active, &sought) ||
-        prefetch_layer(&engine->sealed, &sought) || row_cache_prefetch(&engine->cache, sought.hash);
+    bool is_known =
+        prefetch_layers(engine, &sought) || row_cache_prefetch(&engine->cache, sought.hash);
     return is_known ? engine_prefetch(engine) : engine_prefetch_walk(engine, range, stored, 1);
 }
 
@@ -69,7 +80,7 @@ void engine_prefetch_add(
     struct prefetch *batch = &engine->prefetch;
     if (key.size + 2 > PREFETCH_KEY_MAX) {
         if (reads && engine_is_cold(engine) && key.size <= EFFECT_KEY_MAX)
-            batch->disk_read = probe_key(engine, range, bucket, key);
+            batch->disk_read = probe_key(engine, range, bucket, key, false);
         return;
     }
     if (batch->count == KV_BATCH_MAX) fetch_batch(engine);
@@ -180,8 +191,8 @@ uint64_t engine_prefetch_patches(struct engine *engine, struct bytes effects)
         if (!effect_is_patch(&effect) || effect.range > engine->config.ranges) continue;
         for (struct bytes rest = effect.value; patch_next(&rest, &patch) == OK;) {
             uint8_t key[EFFECT_KEY_MAX];
-            uint64_t read =
-                probe_key(engine, effect.range, effect.bucket, patch_put(&effect, &patch, key).key);
+            uint64_t read = probe_key(engine, effect.range, effect.bucket,
+                patch_put(&effect, &patch, key).key, patch.age == 0);
             if (read > highest) highest = read;
         }
     }
@@ -207,7 +218,10 @@ static void load_rows(struct engine *engine, const struct prefetch_key *const *k
         engine->read, lookups, count, is_cold ? &(struct kv_gate){admit, engine} : NULL);
     engine->decompressor->unpacks = UNPACK_ALL;
     for (size_t i = 0; i < count; i++) {
+        struct value renewal;
         if (!lookups[i].found) continue;
+        if (engine_is_renewed(engine, keys[i]->range, keys[i]->key, &renewal))
+            (void)value_renew(&lookups[i].value, OK, &renewal);
         (are_headers ? row_cache_put_header : row_cache_put)(
             &engine->cache, keys[i]->hash, keys[i]->range, keys[i]->key, &lookups[i].value);
     }
@@ -240,8 +254,8 @@ static void fetch_batch(struct engine *engine)
         key->hash = key_index_hash(engine->config.io->seed, key->range, key->key);
     prefetch_slots(engine, count);
     for (const struct prefetch_key *key = batch->keys; key < batch->keys + count; key++) {
-        if (prefetch_layer(&engine->active, key) || !key->reads) continue;
-        if (prefetch_layer(&engine->sealed, key)) continue;
+        if (!key->reads) (void)prefetch_layer(&engine->active, key);
+        if (!key->reads || prefetch_layers(engine, key)) continue;
         if (key->is_header ? !row_cache_prefetch_header(&engine->cache, key->hash)
                            : !row_cache_prefetch(&engine->cache, key->hash))
             stored[stored_count++] = key;

@@ -94,17 +94,56 @@ static enum err make_plain(struct engine *engine, struct buffer *scratch, struct
         engine->config.kv->compression(engine->kv), engine->decompressor, scratch, value);
 }
 
-enum err engine_look_up(
-    struct engine *engine, uint16_t range, struct bytes key, bool caches, struct value *value_out)
+/* For a key with a renewal: returns whether the sealed memtable has its bytes. */
+static bool find_sealed_bytes(
+    const struct engine *engine, uint16_t range, struct bytes key, struct value *value_out)
 {
+    return engine->sealed.memtable != NULL &&
+        memtable_get(engine->sealed.memtable, range, key, value_out) == MEMTABLE_VALUE &&
+        !value_lacks_bytes(value_out);
+}
+
+bool engine_is_renewed(
+    const struct engine *engine, uint16_t range, struct bytes key, struct value *renewal_out)
+{
+    const struct memtable *sealed = engine->sealed.memtable;
+    struct value older;
+    return (memtable_has_renewals(engine->active.memtable) ||
+               (sealed != NULL && memtable_has_renewals(sealed))) &&
+        find_in_memory(engine, range, key, renewal_out) == MEMTABLE_VALUE &&
+        value_lacks_bytes(renewal_out) && !find_sealed_bytes(engine, range, key, &older);
+}
+
+enum err engine_look_up(struct engine *engine, uint16_t range, struct bytes key,
+    enum unpack unpacks, bool caches, struct value *value_out)
+{
+    struct value renewal = {0};
+    bool is_header = unpacks == UNPACK_FOR_HEADER;
     enum memtable_found found = find_in_memory(engine, range, key, value_out);
-    if (found == MEMTABLE_VALUE) return make_plain(engine, NULL, value_out);
     if (found == MEMTABLE_GONE) return ERR_NOT_FOUND;
-    uint32_t hash = key_index_hash(engine->config.io->seed, range, key);
-    if (row_cache_get(&engine->cache, hash, range, key, value_out)) return OK;
-    TRY(engine_reading(engine));
-    enum err err = engine->config.kv->get(engine->read, range, key, value_out);
-    if (err == OK && caches) row_cache_put(&engine->cache, hash, range, key, value_out);
+    if (found == MEMTABLE_VALUE && value_lacks_bytes(value_out)) {
+        if (is_header) return OK;
+        renewal = *value_out;
+        if (!find_sealed_bytes(engine, range, key, value_out)) found = MEMTABLE_MISS;
+    }
+    uint32_t hash = 0;
+    if (found == MEMTABLE_MISS) {
+        hash = key_index_hash(engine->config.io->seed, range, key);
+        if ((is_header ? row_cache_get_header : row_cache_get)(
+                &engine->cache, hash, range, key, value_out))
+            return OK;
+        TRY(engine_reading(engine));
+    }
+    engine->decompressor->unpacks = unpacks;
+    enum err err = found == MEMTABLE_VALUE
+        ? make_plain(engine, NULL, value_out)
+        : engine->config.kv->get(engine->read, range, key, value_out);
+    engine->decompressor->unpacks = UNPACK_ALL;
+    if (renewal.version != 0) err = value_renew(value_out, err, &renewal);
+    if (found == MEMTABLE_VALUE) return err;
+    if (err == OK && caches)
+        (is_header ? row_cache_put_header : row_cache_put)(
+            &engine->cache, hash, range, key, value_out);
     if (err == ERR_CORRUPT) damage_note(engine->damage, range, key);
     return err;
 }
@@ -112,28 +151,13 @@ enum err engine_look_up(
 enum err engine_get(
     struct engine *engine, uint16_t range, struct bytes key, struct value *value_out)
 {
-    return engine_look_up(engine, range, key, true, value_out);
+    return engine_look_up(engine, range, key, UNPACK_ALL, true, value_out);
 }
 
 enum err engine_get_header(
     struct engine *engine, uint16_t range, struct bytes key, struct value *value_out)
 {
-    enum memtable_found found = find_in_memory(engine, range, key, value_out);
-    if (found == MEMTABLE_GONE) return ERR_NOT_FOUND;
-    uint32_t hash = key_index_hash(engine->config.io->seed, range, key);
-    if (found == MEMTABLE_MISS) {
-        if (row_cache_get_header(&engine->cache, hash, range, key, value_out)) return OK;
-        TRY(engine_reading(engine));
-    }
-    engine->decompressor->unpacks = UNPACK_FOR_HEADER;
-    enum err err = found == MEMTABLE_VALUE
-        ? make_plain(engine, NULL, value_out)
-        : engine->config.kv->get(engine->read, range, key, value_out);
-    engine->decompressor->unpacks = UNPACK_ALL;
-    if (found == MEMTABLE_VALUE) return err;
-    if (err == OK) row_cache_put_header(&engine->cache, hash, range, key, value_out);
-    if (err == ERR_CORRUPT) damage_note(engine->damage, range, key);
-    return err;
+    return engine_look_up(engine, range, key, UNPACK_FOR_HEADER, true, value_out);
 }
 
 bool engine_damaged(const struct engine *engine, size_t index, struct damage_place *place_out)
@@ -147,8 +171,10 @@ enum err engine_damaged_look(struct engine *engine, const struct damage_place *p
     struct value value;
     enum memtable_found found = find_in_memory(engine, place->range, key, &value);
     if (found == MEMTABLE_VALUE && value.flags == VALUE_LOST) return ERR_CORRUPT;
+    bool is_renewed = engine_is_renewed(engine, place->range, key, &value);
     TRY(engine_reading(engine));
     enum err err = engine->config.kv->get(engine->read, place->range, key, &value);
+    if (is_renewed && (err == ERR_CORRUPT || err == ERR_NOT_FOUND)) return ERR_CORRUPT;
     if (err == OK || err == ERR_NOT_FOUND) {
         damage_forget(engine->damage, place->range, key);
         return OK;
@@ -309,6 +335,16 @@ static enum err next_of_store(
     return err;
 }
 
+/* The layer with the bytes of the winner's key. LAYERS: the store has lost a key that was renewed. */
+static int layer_with_bytes(const struct engine_cursor *cursor, int layer)
+{
+    while (layer < LAYERS &&
+        (!cursor->advance[layer] ||
+            (layer < STORE && value_lacks_bytes(&cursor->entry[layer].value))))
+        layer++;
+    return layer;
+}
+
 static enum err next_of_layers(
     struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out)
 {
@@ -326,12 +362,14 @@ static enum err next_of_layers(
             TRY(skip_stored_bucket(cursor));
         if (entry->tombstone || is_hidden) continue;
         *key_out = entry->key;
-        if (winner == STORE && cursor->store_error != OK) {
+        int source = layer_with_bytes(cursor, winner);
+        if (source == LAYERS || (source == STORE && cursor->store_error != OK)) {
             damage_note(cursor->engine->damage, cursor->range, entry->key);
-            return cursor->store_error;
+            return ERR_CORRUPT;
         }
-        *value_out = entry->value;
-        return make_plain(cursor->engine, &cursor->plain, value_out);
+        *value_out = cursor->entry[source].value;
+        return value_renew(
+            value_out, make_plain(cursor->engine, &cursor->plain, value_out), &entry->value);
     }
 }
 
@@ -359,7 +397,7 @@ void engine_cursor_close(struct engine_cursor *cursor)
 static bool is_damaged(struct engine_cursor *cursor, struct bytes key)
 {
     struct engine *engine = cursor->engine;
-    if (cursor->advance[0] || cursor->advance[1]) return false; /* it is from a memtable */
+    if (cursor->advance[0] || cursor->advance[1]) return false; /* a memtable has its header */
     ASSERT(cursor->advance[STORE]);
     if (engine->config.kv->cursor_check(cursor->store, CHECKED_MAX) == OK) return false;
     damage_note(engine->damage, cursor->range, key);

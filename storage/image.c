@@ -110,10 +110,15 @@ void image_on_seal(struct image *image)
     if (image->later == NULL) image->failed = ERR_NOMEM;
 }
 
+bool image_takes_effects(const struct image *image)
+{
+    return image != NULL && image->later != NULL && image->failed == OK && !image->fixed;
+}
+
 void image_on_effect(struct image *image, const struct effect *effect, uint64_t version)
 {
-    if (image->later == NULL || image->failed != OK) return;
-    if (image->fixed) return;
+    if (!image_takes_effects(image)) return;
+    ASSERT(effect->value.at != NULL || effect->value.size == 0);
     image->failed = layer_apply(image->later, NULL, effect, version);
     if (image->failed == OK && memtable_bytes(image->later) > image->engine->config.memory)
         image->failed = ERR_FULL;
@@ -191,7 +196,7 @@ static enum err add_patch(struct image *image, const struct effect *effect,
     TRY(image_cursor_open(image, effect->range, key, &cursor));
     enum err err = image_cursor_next(&cursor, &found, &base);
     if (err == OK && !bytes_equal(found, key)) err = ERR_NOT_FOUND;
-    enum err applied = err == OK && base.version == index - patch->age
+    enum err applied = err == OK && base.version == patch_base(patch, index)
         ? patch_apply(patch, base.bytes, &patched)
         : ERR_CORRUPT;
     image_cursor_close(&cursor);

@@ -59,6 +59,8 @@ void image_cursor_close(struct image_cursor *cursor);
 
 /* A memtable was sealed. */
 void image_on_seal(struct image *image);
+/* Returns whether image_on_effect() needs whole values now. `image` may be NULL. */
+bool image_takes_effects(const struct image *image);
 /* The effect of entry `version` was applied. */
 void image_on_effect(struct image *image, const struct effect *effect, uint64_t version);
 /* The range's data is about to be replaced. */

@@ -216,7 +216,7 @@ struct kv_ops {
     enum err (*write_begin)(struct kv *kv, struct kv_write **write_out);
     enum err (*put)(
         struct kv_write *write, uint16_t range, struct bytes key, const struct value *value);
-    /* The same for a result of compression_pack(). */
+    /* The same for a result of compression_pack(), or for a renewal. */
     enum err (*put_packed)(
         struct kv_write *write, uint16_t range, struct bytes key, const struct value *value);
     enum err (*del)(struct kv_write *write, uint16_t range, struct bytes key); /* absent is OK */
@@ -289,6 +289,9 @@ void kv_value_encode(uint8_t *at, uint16_t range, struct bytes key, const struct
 /* ERR_CORRUPT if the checksum or the shape is wrong. The result borrows from `stored`. */
 enum err kv_value_decode(
     uint16_t range, struct bytes key, struct bytes stored, struct value *value_out) MUST_CHECK;
+/* Makes a whole value of a renewal, with a copy in `room` of the bytes of `old`. Without these it is VALUE_LOST. */
+enum err kv_value_renew(
+    struct value *value, const struct value *old, struct buffer *room) MUST_CHECK;
 /* Returns the header, unchecked. False: the value is not to be skimmed, and needs kv_value_decode(). */
 bool kv_value_skim(const struct kv_skim *skim, struct bytes stored, struct value *value_out);
 /* Only the expiry, unchecked: for finding the index entry of a value that is overwritten. */

@@ -460,14 +460,18 @@ static enum err write_whole_range(struct kv_write *write, uint16_t range, struct
 
 /* `key` is a name; `rest` as in expiry_change(). */
 static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes key,
-    struct bytes rest, const struct value *value)
+    struct bytes rest, const struct value *given, struct buffer *room)
 {
     struct range_write *state;
+    struct value whole = *given, *value = &whole;
+    bool renews = value_lacks_bytes(given);
+    /* a renewal is lost unless the key is there */
+    if (renews) TRY(kv_value_renew(value, &(struct value){.flags = VALUE_LOST}, room));
     TRY(write_range(write, range, &state));
     int code = put_back(write, range == write->lifted.range ? &key : NULL);
     if (code == MDB_SUCCESS) code = look_before(write, range, &state->tree, key, false);
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
-    if (value->bytes.size > INLINE_MAX) state->tree.has_overflow = true;
+    if (given->bytes.size > INLINE_MAX) state->tree.has_overflow = true;
     MDB_val name = val_of(key);
     MDB_val place = {.mv_size = kv_value_size(value)};
     int64_t old_ms = 0;
@@ -485,6 +489,8 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
     if (code == MDB_KEYEXIST) {
         old_ms = kv_value_expires(bytes_of_val(place));
         struct value old = sum_remove(state, range, key, bytes_of_val(place));
+        if (renews && kv_value_renew(value, &old, room) != OK)
+            return write_give_up(write, ERR_NOMEM);
         code = lmdb_markers_follow(write, range, key, &old, value);
         place = (MDB_val){.mv_size = kv_value_size(value)};
         if (code == MDB_SUCCESS)
@@ -506,14 +512,14 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
-static enum err put_long(
-    struct kv_write *write, uint16_t range, struct bytes key, const struct value *value)
+static enum err put_long(struct kv_write *write, uint16_t range, struct bytes key,
+    const struct value *value, struct buffer *room)
 {
     struct lmdb_path path;
     uint8_t name[KEY_NAME_MAX];
     struct bytes rest = bytes_of(key.at + KEY_PIECE, key.size - KEY_PIECE);
     lmdb_path_init(&path, range, key);
-    TRY(put_entry(write, range, lmdb_path_name(&path, name), rest, value));
+    TRY(put_entry(write, range, lmdb_path_name(&path, name), rest, value, room));
     int code = write->replaced ? MDB_SUCCESS : lmdb_pieces_add(write, &path);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
@@ -526,9 +532,12 @@ enum err lmdb_put_packed(
     if (key.size > KEY_SIZE_MAX_STORED) return write_give_up(write, ERR_TOO_LARGE);
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
-    enum err err = lmdb_is_long(key) ? put_long(write, range, key, value)
-                                     : put_entry(write, range, key, bytes_of(NULL, 0), value);
+    struct buffer room = {0}; /* for the bytes of a renewal */
+    enum err err = lmdb_is_long(key)
+        ? put_long(write, range, key, value, &room)
+        : put_entry(write, range, key, bytes_of(NULL, 0), value, &room);
     fault_guard_end(&guard);
+    buffer_deinit(&room);
     return err;
 }
 

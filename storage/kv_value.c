@@ -1,3 +1,4 @@
+#include "base/buffer.h"
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/hash.h"
@@ -52,6 +53,16 @@ void kv_value_encode(uint8_t *at, uint16_t range, struct bytes key, const struct
     if (value->bytes.size > 0) memcpy(at + header, value->bytes.at, value->bytes.size);
     uint32_t crc = checksum(range, key, at + FLAGS, header - FLAGS + value->bytes.size);
     store_u32(at + CRC, value->flags == VALUE_LOST ? ~crc : crc);
+}
+
+enum err kv_value_renew(struct value *value, const struct value *old, struct buffer *room)
+{
+    ASSERT(room->size == 0);
+    if (old->flags != VALUE_LOST) TRY(buffer_append(room, old->bytes.at, old->bytes.size));
+    value->bytes = buffer_view(room);
+    value->flags = old->flags;
+    value->is_compressed = old->flags != VALUE_LOST && old->is_compressed;
+    return OK;
 }
 
 int64_t kv_value_expires(struct bytes stored)

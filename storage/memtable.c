@@ -119,7 +119,7 @@ static void drop_all(struct memtable *memtable, size_t keep)
     memset(&memtable->unsettled, 0, sizeof memtable->unsettled);
     memtable->unordered.count = 0;
     memset(memtable->trees, 0, memtable->ranges * sizeof *memtable->trees);
-    memtable->count = 0;
+    memtable->count = memtable->renewed_bytes = 0;
     memtable->bytes = sizeof *memtable + memtable->ranges * sizeof *memtable->trees +
         memtable->cleared.capacity * sizeof *memtable->cleared.at +
         memtable->cleared.count * bitmap_size(memtable);
@@ -155,9 +155,11 @@ static void record_fill(struct record *record, const struct value *value, bool t
     record->expires_ms = value->expires_ms;
     record->flags = value->flags;
     record->value_size = (uint32_t)value->bytes.size;
-    progress_copy(record_value(record), value->bytes.at, value->bytes.size);
+    bool renews = value_lacks_bytes(value);
+    if (!renews) progress_copy(record_value(record), value->bytes.at, value->bytes.size);
     record->state = (uint8_t)((record->state & (RECORD_BIG | RECORD_UNORDERED)) |
-        (tombstone ? RECORD_TOMBSTONE : 0) | (value->is_compressed ? RECORD_COMPRESSED : 0));
+        (renews ? RECORD_RENEWAL : 0) | (tombstone ? RECORD_TOMBSTONE : 0) |
+        (value->is_compressed ? RECORD_COMPRESSED : 0));
 }
 
 /* In place if it fits; but a large place is not kept for something small. */
@@ -210,6 +212,17 @@ static enum err put(struct memtable *memtable, uint16_t range, struct bytes key,
     size_t size = value->bytes.size;
     uint32_t hash = key_index_hash(memtable->seed, range, key);
     uint64_t *slot = index_find(memtable, hash, range, key);
+    if (value_lacks_bytes(value)) {
+        struct record *record = slot != NULL ? record_at(memtable, (record_ref)*slot) : NULL;
+        if (record != NULL && (record->state & RECORD_DEAD) == 0) {
+            ASSERT((record->state & RECORD_TOMBSTONE) == 0);
+            record->version = value->version;
+            record->expires_ms = value->expires_ms;
+            return OK;
+        }
+        memtable->renewed_bytes += size;
+        size = 0;
+    }
     int64_t *keys = counted_at(memtable, range, key);
     if (keys == NULL) return ERR_NOMEM;
     enum below fresh = memtable_cleared(memtable, range, bucket_of(key)) ? BELOW_NO : BELOW_UNKNOWN;
@@ -399,8 +412,10 @@ void memtable_each_cleared(const struct memtable *memtable,
 
 static inline struct value record_as_value(const struct record *record)
 {
+    bool renews = (record->state & RECORD_RENEWAL) != 0;
     return (struct value){
-        .bytes = bytes_of(record_value((struct record *)record), record->value_size),
+        .bytes =
+            bytes_of(renews ? NULL : record_value((struct record *)record), record->value_size),
         .expires_ms = record->expires_ms,
         .version = record->version,
         .flags = record->flags,
@@ -445,15 +460,20 @@ bool memtable_prefetch(const struct memtable *memtable, uint32_t hash)
     return true;
 }
 
+bool memtable_has_renewals(const struct memtable *memtable)
+{
+    return memtable->renewed_bytes > 0;
+}
+
 size_t memtable_bytes(const struct memtable *memtable)
 {
-    return memtable->bytes + key_index_bytes(&memtable->index);
+    return memtable->bytes + key_index_bytes(&memtable->index) + memtable->renewed_bytes;
 }
 
 size_t memtable_footprint(const struct memtable *memtable)
 {
     size_t kept = (memtable->chunks.count - memtable->chunk_count) * (size_t)CHUNK;
-    return memtable_bytes(memtable) + kept;
+    return memtable_bytes(memtable) - memtable->renewed_bytes + kept;
 }
 
 uint64_t memtable_count(const struct memtable *memtable)

@@ -37,6 +37,21 @@ static inline bool value_needs_bytes(uint8_t flags)
     return flags == TYPE_HASH || (flags & VALUE_LARGE) != 0;
 }
 
+/* In a memtable, such a value is a *renewal*: it has a new version and expiry, and an older layer has its bytes. */
+static inline bool value_lacks_bytes(const struct value *value)
+{
+    return value->bytes.at == NULL && value->bytes.size > 0;
+}
+
+/* Gives the value below a renewal that one's header. `found` is the result of reading that value. */
+static inline enum err value_renew(struct value *value, enum err found, const struct value *renewal)
+{
+    value->version = renewal->version;
+    value->flags = renewal->flags;
+    value->expires_ms = renewal->expires_ms;
+    return found == ERR_NOT_FOUND ? ERR_CORRUPT : found;
+}
+
 struct memtable_entry {
     const void *record; /* the memtable's own */
     uint16_t range;
@@ -61,7 +76,7 @@ void memtable_defer_order(struct memtable *memtable);
 enum err memtable_order(struct memtable *memtable) MUST_CHECK;
 
 /* Inserts or replaces; copies key and value. `key` is bucket-prefixed as in memtable_entry.
- * ERR_NOMEM leaves it unchanged. */
+ * A renewal keeps the bytes that the key has, here or below. ERR_NOMEM leaves it unchanged. */
 enum err memtable_put(struct memtable *memtable, uint16_t range, struct bytes key,
     const struct value *value) MUST_CHECK;
 /* Records that the key is deleted, whatever older layers have. ERR_NOMEM leaves the memtable unchanged. */
@@ -92,12 +107,14 @@ void memtable_prefetch_slot(const struct memtable *memtable, uint32_t hash);
 /* Asks for the key's record. False: the key has none. */
 bool memtable_prefetch(const struct memtable *memtable, uint32_t hash);
 
+bool memtable_has_renewals(const struct memtable *memtable);
+
 /* Gives up to `most` bytes of the memory that memtable_reset() has kept back to the system. */
 void memtable_release(struct memtable *memtable, size_t most);
-/* memtable_bytes(), and the memory that memtable_reset() has kept for later. */
+/* The memory that it takes, with what memtable_reset() has kept for later. */
 size_t memtable_footprint(const struct memtable *memtable);
-/* Memory in use (records, also those that were replaced, nodes, index), and the number of entries in all and in a
- * range, tombstones included. */
+/* Memory in use (records, also those that were replaced, nodes, index) plus the bytes of renewals, which a checkpoint
+ * rewrites; and the number of entries in all and in a range, tombstones included. */
 size_t memtable_bytes(const struct memtable *memtable);
 uint64_t memtable_count(const struct memtable *memtable);
 uint64_t memtable_range_count(const struct memtable *memtable, uint16_t range);

@@ -56,6 +56,7 @@ enum record_state {
     RECORD_DEAD = 4,
     RECORD_COMPRESSED = 8,
     RECORD_UNORDERED = 16, /* it is in `unordered`, once, and in no leaf */
+    RECORD_RENEWAL = 32, /* `value_size` is that of the bytes in an older layer */
 };
 
 /* key[] is followed by `capacity` bytes for the value or, if BIG, by a pointer to its mapping */
@@ -118,6 +119,7 @@ struct memtable {
     ARRAY(uint8_t *) chunks; /* mapped: in use or kept for later */
     size_t chunk_used; /* of the last one */
     size_t bytes; /* without those of the index */
+    size_t renewed_bytes;
     uint64_t count;
     struct big *bigs;
     ARRAY(struct cleared) cleared; /* ordered by bucket */

@@ -2,9 +2,9 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/varint.h"
 
 /*   patch  varint number | varint age | u32 checksum | u16 size of the edits | edits
+ *          or, for a renewal: varint number | 0 | varint version of the base
  *   edit   varint bytes of the base to keep | varint bytes to drop | varint bytes to add | those bytes
  *
  * What is left of the base after the last edit is kept.
@@ -103,15 +103,25 @@ size_t patch_encode(
     return size;
 }
 
+struct bytes patch_encode_renewal(uint8_t at[PATCH_RENEWAL_MAX], size_t size, uint64_t version)
+{
+    size_t end = varint_put(at, size);
+    at[end++] = 0;
+    return bytes_of(at, end + varint_put(at + end, version));
+}
+
 /* ---- decoding ---- */
 
 enum err patch_next(struct bytes *rest, struct patch *patch_out)
 {
-    struct patch patch;
+    struct patch patch = {0};
     if (rest->size == 0) return ERR_NOT_FOUND;
-    if (!varint_take(rest, &patch.number) || !varint_take(rest, &patch.age) || patch.age == 0 ||
-        rest->size < FIXED_SIZE)
-        return ERR_CORRUPT;
+    if (!varint_take(rest, &patch.number) || !varint_take(rest, &patch.age)) return ERR_CORRUPT;
+    if (patch.age == 0) {
+        *patch_out = patch;
+        return varint_take(rest, &patch_out->renewed) ? OK : ERR_CORRUPT;
+    }
+    if (rest->size < FIXED_SIZE) return ERR_CORRUPT;
     const uint8_t *fixed = bytes_take(rest, FIXED_SIZE).at;
     size_t size = load_u16(fixed + sizeof(uint32_t));
     if (size > rest->size) return ERR_CORRUPT;
@@ -159,8 +169,9 @@ enum err patch_apply(const struct patch *patch, struct bytes base, struct buffer
         base = bytes_skip(base, dropped);
     }
     (void)take_into(at, &size, &base, base.size);
-    if (size > VALUE_SIZE_MAX || checksum_of(bytes_of(at, size)) != patch->checksum)
-        return ERR_CORRUPT;
+    bool is_sound = patch->age == 0 ? size == patch->number
+                                    : checksum_of(bytes_of(at, size)) == patch->checksum;
+    if (size > VALUE_SIZE_MAX || !is_sound) return ERR_CORRUPT;
     buffer_wrote(out, size);
     return OK;
 }

@@ -74,7 +74,7 @@ static uint64_t compress_values(struct preparer *self, uint64_t most)
     uint64_t weight = 0;
     while (weight < most && batch->packed.size < BATCH_BYTES && has_entries(self, &self->cursor) &&
         memtable_cursor_get(&self->cursor, &entry)) {
-        if (!entry.value.is_compressed)
+        if (!entry.value.is_compressed && !value_lacks_bytes(&entry.value))
             (void)compression_pack(compression, entry.range, &entry.value, &batch->packed);
         batch->ends.at[batch->ends.count++] = (uint32_t)batch->packed.size;
         weight += entry_weight(&entry);

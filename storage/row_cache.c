@@ -67,7 +67,7 @@ static struct row *row_at(const struct row_cache *cache, uint64_t position)
 }
 
 /* Returns the next row that the search finds, or NULL. */
-static const struct row *next_row(const struct row_cache *cache, struct key_probe *probe)
+static struct row *next_row(const struct row_cache *cache, struct key_probe *probe)
 {
     for (const uint64_t *slot; (slot = key_probe_next(probe)) != NULL;) {
         uint64_t position = position_of(*slot);
@@ -159,12 +159,17 @@ bool row_cache_is_full(const struct row_cache *cache)
     return row_cache_bytes(cache) + chunk_size(cache) > cache->limit;
 }
 
+static inline bool is_row_of(const struct row *row, uint16_t range, struct bytes key)
+{
+    return row->range == range && bytes_equal(bytes_of(row->key, row->key_size), key);
+}
+
 bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
     struct value *value_out)
 {
     struct key_probe probe = key_index_probe(&cache->index, hash);
     for (const struct row *row; (row = next_row(cache, &probe)) != NULL;) {
-        if (row->range != range || !bytes_equal(bytes_of(row->key, row->key_size), key)) continue;
+        if (!is_row_of(row, range, key)) continue;
         *value_out = (struct value){.bytes = bytes_of(row->key + row->key_size, row->value_size),
             .expires_ms = row->expires_ms,
             .version = row->version,
@@ -228,6 +233,19 @@ void row_cache_put_header(struct row_cache *cache, uint32_t hash, uint16_t range
         cache->has_headers = true;
     }
     row_cache_put(cache, hash, range, key, &row);
+}
+
+void row_cache_renew(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    const struct value *renewal)
+{
+    for (uint32_t is_header = 0; is_header <= cache->has_headers; is_header++) {
+        struct key_probe probe = key_index_probe(&cache->index, hash ^ is_header * HEADER_BIT);
+        for (struct row *row; (row = next_row(cache, &probe)) != NULL;) {
+            if (!is_row_of(row, range, key)) continue;
+            row->version = renewal->version;
+            row->expires_ms = renewal->expires_ms;
+        }
+    }
 }
 
 static void drop_rows(struct row_cache *cache, uint32_t hash)

@@ -8,8 +8,8 @@
 /* Copies of values that were read from the storage back end and have passed their checksum. The cache takes the memory
  * that the memtables leave, and evicts its oldest rows first (docs/decisions/0081-prefetch-and-the-row-cache.md).
  *
- * The owner keeps it from getting stale: it adds a row only if no memtable knows the key, and drops the row when it
- * applies an effect on the key. Every `hash` is key_index_hash() of range and key, with one seed. */
+ * The owner keeps it from getting stale: it adds a row only if no memtable has the key's bytes, and drops or renews the
+ * row when it applies an effect on the key. Every `hash` is key_index_hash() of range and key, with one seed. */
 
 /* The checksum of a larger value costs more than the search, and the page cache has its bytes anyway. That does
  * not hold for a compressed value, which is cached up to 64 KiB. */
@@ -56,6 +56,9 @@ void row_cache_put_header(struct row_cache *cache, uint32_t hash, uint16_t range
     const struct value *value);
 /* Drops the rows of all keys with this hash. */
 void row_cache_drop(struct row_cache *cache, uint32_t hash);
+/* Gives the key's rows the version and expiry of a renewal. */
+void row_cache_renew(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    const struct value *renewal);
 /* Prefetches the row into the CPU cache, after key_index_prefetch() of cache->index. False: the key is not cached. */
 bool row_cache_prefetch(const struct row_cache *cache, uint32_t hash);
 /* The same for row_cache_get_header(). */

@@ -141,7 +141,7 @@ struct txn_effect {
     size_t size; /* 0: a later one has superseded it */
     size_t superseded, superseded_size; /* the place of the one that this has; size 0: none */
     /* what the key had before the transaction, if the put may be logged as a patch */
-    struct bytes base;
+    struct bytes base; /* no bytes: the effect is a renewal */
     uint64_t base_age; /* as in struct patch; 0: it may not */
     uint64_t clear_order; /* of a clear, as in struct pending_mark */
     uint32_t number; /* of its entry within the transaction, from 0 */
@@ -182,6 +182,8 @@ struct node_txn {
     bool (*copy)(void *ctx, const struct effect *header); /* node_txn_want_copies()'s; or NULL */
     void *copier;
     uint32_t ids; /* of large values, that all transactions have made */
+    ticket_t renewed_from; /* transactions from this one on have renewed values of so many bytes */
+    size_t renewed_bytes;
     /* for txn_compact.c: */
     size_t clears; /* counts them, also those that were dropped */
     ARRAY(struct node_gc_task) gc_tasks;

@@ -9,13 +9,15 @@
 
 /* ---- reading ---- */
 
-static struct value pending_value(struct node *node, const struct pending_entry *entry)
+/* `committed` matters only for a renewal. */
+static struct value pending_value(
+    struct node *node, const struct pending_entry *entry, const struct value *committed)
 {
     /* a transaction that has seen the version of its own write must keep that version */
     if (entry->lsn > group_of(&node->host, entry->effect.range)->raft.last)
         node->txn.shares = false;
     return (struct value){
-        .bytes = entry->effect.value,
+        .bytes = pending_is_renewal(entry) ? committed->bytes : entry->effect.value,
         .expires_ms = entry->effect.expires_ms,
         .version = entry->lsn, /* the index it has in its range */
         .flags = entry->effect.flags,
@@ -28,21 +30,17 @@ static inline enum err read_stored(struct node *node, enum node_view view, uint1
     ASSERT(key.size <= EFFECT_KEY_MAX); /* it is copied */
     bucket = stored_in(layout_of(node, range, bucket), bucket);
     const struct group *group = group_of(&node->host, range);
-    if (view == NODE_PENDING && group != NULL) {
-        const struct pending_entry *entry;
-        switch (pending_find(&group->pending, range, bucket, key, &entry)) {
-        case PENDING_VALUE:
-            *value_out = pending_value(node, entry);
-            return OK;
-        case PENDING_GONE:
-            return ERR_NOT_FOUND;
-        case PENDING_MISS:
-            break;
-        }
+    const struct pending_entry *entry = NULL;
+    if (view == NODE_PENDING && group != NULL &&
+        pending_find(&group->pending, range, bucket, key, &entry) == PENDING_GONE)
+        return ERR_NOT_FOUND;
+    if (entry == NULL || pending_is_renewal(entry)) {
+        uint8_t buffer[KEY_SIZE_MAX_STORED];
+        TRY((is_header ? engine_get_header : engine_get)(
+            node->host.engine, range, effect_stored_key(buffer, bucket, key), value_out));
     }
-    uint8_t buffer[KEY_SIZE_MAX_STORED];
-    return (is_header ? engine_get_header : engine_get)(
-        node->host.engine, range, effect_stored_key(buffer, bucket, key), value_out);
+    if (entry != NULL) *value_out = pending_value(node, entry, value_out);
+    return OK;
 }
 
 enum err read_as_stored(struct node *node, enum node_view view, uint16_t range, uint16_t bucket,
@@ -279,7 +277,7 @@ static bool walk_committed(void *ctx, struct bytes stored, const struct value *v
         case PENDING_GONE:
             return true;
         case PENDING_VALUE:
-            shown = pending_value(walk->node, entry);
+            shown = pending_value(walk->node, entry, value);
             value = &shown;
             break;
         case PENDING_MISS:
@@ -299,13 +297,13 @@ static bool walk_committed(void *ctx, struct bytes stored, const struct value *v
 static void walk_pending(void *ctx, const struct pending_entry *entry)
 {
     struct walk *walk = ctx;
-    if (walk->stopped || entry->effect.kind != EFFECT_PUT) return;
+    if (walk->stopped || entry->effect.kind != EFFECT_PUT || pending_is_renewal(entry)) return;
     struct value value;
     /* what the committed state has was visited there, with its pending value */
     if (read_stored(walk->node, NODE_COMMITTED, entry->effect.range, walk->bucket,
             entry->effect.key, true, &value) == OK)
         return;
-    value = pending_value(walk->node, entry);
+    value = pending_value(walk->node, entry, &value);
     if (has_expired(walk->node, entry->effect.range, walk->bucket, &value)) return;
     value.version += walk->version_base;
     if (!walk->each(walk->ctx, entry->effect.key, &value)) walk->stopped = true;

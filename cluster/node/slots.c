@@ -68,7 +68,8 @@ bool together_admits(struct node *node, const struct effect *effect)
     const struct named_bucket *known = bucket_known(node, bucket);
     if (known == NULL || (known->closing == 0 && !known->settings.together)) return true;
     if (range == META_RANGE || range > node->config.ranges) return true;
-    bool puts_key = effect->kind == EFFECT_PUT && effect->bucket == bucket;
+    bool puts_key =
+        (effect->kind == EFFECT_PUT || effect_is_patch(effect)) && effect->bucket == bucket;
     if (puts_key && known->settings.together && range != node_bucket_range(node, bucket))
         return false;
     if (known->closing == 0) return true;

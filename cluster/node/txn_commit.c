@@ -14,7 +14,8 @@ static void repoint(struct txn_effect *effect, uint8_t *at)
      * one of another size is repaired by the later one's turn */
     size_t key_size = effect->entry->effect.key.size;
     effect->entry->effect.key.at = at + EFFECT_HEADER;
-    effect->entry->effect.value.at = at + EFFECT_HEADER + key_size;
+    if (!pending_is_renewal(effect->entry))
+        effect->entry->effect.value.at = at + EFFECT_HEADER + key_size;
 }
 
 /* the entry will be proposed in this turn */

@@ -114,6 +114,7 @@ static void add_again(struct node *node, struct txn_effect dropped)
         added->clear_order = pending_clear(&group->pending, effect.bucket, index);
     } else {
         added->entry = pending_add(&group->pending, &effect, index);
+        if (effect_is_patch(&effect)) txn_show_renewal(added->entry);
         txn_supersede(node, added);
     }
 }

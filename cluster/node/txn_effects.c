@@ -5,7 +5,7 @@
 
 /* Puts, deletes and clears, with the effects on hidden records that each of them implies. */
 
-static uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
+uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
 {
     ASSERT(node->host.drafting);
     struct group *group = group_of(&node->host, effect->range);

@@ -29,6 +29,14 @@ void txn_supersede(struct node *node, struct txn_effect *newest);
 /* Like node_txn_rollback(), but the dropped effects stay in their array, and the quota notes stay as they are. */
 void txn_drop_effects(struct node *node, const struct node_savepoint *savepoint);
 
+/* txn_effects.c */
+/* Like txn_append(), with the checks and records that a bucket needs. */
+uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size);
+
+/* txn_patch.c */
+/* Gives the pending view the put that a renewal stands for: it has a size, but the committed state has its bytes. */
+void txn_show_renewal(struct pending_entry *entry);
+
 /* txn_gc.c and txn_compact.c; for a transaction that keeps only its last writes */
 /* Call for each put or delete in a hidden bucket. */
 void txn_note_hidden(struct node *node, uint16_t bucket, const struct txn_effect *added);

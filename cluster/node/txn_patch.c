@@ -1,4 +1,5 @@
 #include "cluster/node/txn_internal.h"
+#include "cluster/node/use_record.h"
 #include "storage/patch.h"
 
 /* A transaction puts whole values, and the pending view and the leader's memtable get them so. Only the entry that is
@@ -30,13 +31,15 @@ static void set_base(
     if (version < put->entry->lsn - put->number) {
         put->base = old->bytes;
         put->base_age = put->entry->lsn - version;
-        node->txn.has_bases = true;
-        value_arena_keep(node_values(node)); /* the commit reads the base */
     } else if (put->superseded_size != 0 && node->txn.effects.at[put->superseded].base_age != 0) {
         const struct txn_effect *before = &node->txn.effects.at[put->superseded];
-        put->base = before->base;
+        put->base = before->base.at != NULL ? before->base : old->bytes;
         put->base_age = before->base_age + put->number - before->number;
+    } else {
+        return;
     }
+    node->txn.has_bases = true;
+    value_arena_keep(node_values(node)); /* the commit reads the base */
 }
 
 static bool is_patchable(const struct value *base, struct bytes key, size_t value_size)
@@ -64,7 +67,7 @@ static bool follows(
     enum pending_found found =
         pending_find(&group->pending, range, node_stored_bucket(node, range, bucket), key, &last);
     if (found != PENDING_VALUE) return found == PENDING_MISS;
-    if (last->effect.value.at != old->bytes.at) return false;
+    if (!pending_is_renewal(last) && last->effect.value.at != old->bytes.at) return false;
     /* of the transaction's own writes, txn_supersede() finds only one that it has been called for */
     return last->lsn <= group->raft.last ||
         (last->txn_place < node->txn.effects.count &&
@@ -84,6 +87,69 @@ uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, str
     set_base(node, put, bucket, old);
     return at;
 }
+
+/* ---- renewals ---- */
+
+/* The memtable counts a renewal with the size of its value, but only once it is applied. This count begins anew when
+ * its first transaction has ended, so at most twice the limit waits. */
+static bool count_renewal(struct node *node, size_t size)
+{
+    const struct host_tickets *tickets = &node->host.tickets;
+    if (tickets->base > node->txn.renewed_from) {
+        node->txn.renewed_from = tickets->base + tickets->ring.count;
+        node->txn.renewed_bytes = 0;
+    }
+    node->txn.renewed_bytes += size;
+    return node->txn.renewed_bytes <= node->host.cache.max;
+}
+
+bool node_may_renew(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *old)
+{
+    const struct group *group = group_of(&node->host, range);
+    const struct pending_entry *last;
+    enum pending_found found =
+        pending_find(&group->pending, range, node_stored_bucket(node, range, bucket), key, &last);
+    bool has_bytes = found == PENDING_MISS ||
+        (found == PENDING_VALUE && pending_is_renewal(last) && last->lsn <= group->raft.last);
+    return has_bytes && !value_needs_bytes(old->flags) && !use_concerns(node, group, bucket) &&
+        count_renewal(node, old->bytes.size);
+}
+
+void txn_show_renewal(struct pending_entry *entry)
+{
+    struct patch patch;
+    enum err err = patch_next(&entry->effect.value, &patch);
+    ASSERT(err == OK && patch.age == 0);
+    entry->effect.kind = EFFECT_PUT;
+    entry->effect.value = bytes_of(NULL, patch.number);
+}
+
+bool node_renew(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    uint8_t room[PATCH_RENEWAL_MAX];
+    uint64_t version = value->version - version_base(layout_of(node, range, bucket));
+    ASSERT(patch_may_give(bucket, value->bytes.size) &&
+        version <= group_of(&node->host, range)->raft.last);
+    struct bytes patch = patch_encode_renewal(room, value->bytes.size, version);
+    struct effect effect = {.kind = EFFECT_PATCH_KEY,
+        .flags = value->flags,
+        .range = range,
+        .bucket = bucket,
+        .expires_ms = value->expires_ms,
+        .key = key};
+    uint8_t *at = txn_add_effect(node, &effect, patch.size);
+    if (at == NULL) return false;
+    memcpy(at, patch.at, patch.size);
+    struct txn_effect *added = put_with(node, at);
+    txn_show_renewal(added->entry);
+    added->base_age = added->entry->lsn - version; /* for a put that supersedes it */
+    added->entry->txn_place = (size_t)(added - node->txn.effects.at);
+    return true;
+}
+
+/* ---- encoding ---- */
 
 /* The output of txn_encode_patched(). Patches of neighbouring effects share one EFFECT_PATCH if they can. */
 struct encoder {
@@ -142,7 +208,7 @@ size_t txn_encode_patched(struct txn_span span, uint16_t range, uint8_t *at)
     struct encoder encoder = {.at = at};
     for (const struct txn_effect *effect = span.first; effect < span.end; effect++) {
         if (effect->range != range || effect->size == 0) continue;
-        if (effect->base_age != 0 && add_patch(&encoder, effect)) continue;
+        if (effect->base.at != NULL && add_patch(&encoder, effect)) continue;
         close_patches(&encoder);
         memcpy(encoder.at, effect->at, effect->size);
         encoder.at += effect->size;

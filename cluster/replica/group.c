@@ -222,12 +222,13 @@ static void prefetch_committed(const struct group *group)
     for (uint64_t index = group->applied + 1; index <= last && index <= group->raft.commit;
          index++) {
         const struct entry *entry = entries_get(&group->entries, index);
-        bool has_whole = entry != NULL && entry->whole != NULL;
-        if (has_whole) entry = entry->whole;
         if (entry == NULL || entry->size > ENGINE_READ_AHEAD) continue;
-        if (has_whole) prefetch_bytes(entry, entry->size);
-        if (entry->kind == ENTRY_EFFECTS && entry->size > 8)
+        if (entry->whole != NULL) { /* its command has just looked up these keys */
+            if (entry->whole->size <= ENGINE_READ_AHEAD)
+                prefetch_bytes(entry->whole, entry->whole->size);
+        } else if (entry->kind == ENTRY_EFFECTS && entry->size > 8) {
             engine_prefetch_effects(engine, bytes_of(entry->data + 8, entry->size - 8));
+        }
     }
     engine_prefetch(engine);
 }

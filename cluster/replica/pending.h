@@ -24,6 +24,12 @@ struct pending_entry {
     struct effect effect; /* key and value point to the transaction's memory, then to the log's */
 };
 
+/* Such a put changes only the expiry. It has the size of the value, and the committed state has the bytes. */
+static inline bool pending_is_renewal(const struct pending_entry *entry)
+{
+    return entry->effect.value.at == NULL;
+}
+
 /* Hides what a cleared bucket held before. */
 struct pending_mark {
     uint16_t bucket;

@@ -185,14 +185,19 @@ void call_notify_now(struct call *call, uint32_t class, const char *event, struc
         exec_hooks.notify(call->host, class, event, call->bucket, key);
 }
 
-/* `old` as in call_rewrite(). */
-static uint8_t *put_in_range(
-    struct call *call, struct bytes key, const struct value *value, const struct value *old)
+static void announce_put(struct call *call, struct bytes key, const struct value *value)
 {
     ASSERT(call->view == NODE_PENDING);
     if (call->host->notifies != 0) exec_hooks.notify_put(call, key, value->flags);
     /* a rollback would leave other clients' watches marked */
     if (watch_touch(call->host, call->bucket, key)) call->may_start_over = false;
+}
+
+/* `old` as in call_rewrite(). */
+static uint8_t *put_in_range(
+    struct call *call, struct bytes key, const struct value *value, const struct value *old)
+{
+    announce_put(call, key, value);
     uint16_t range = call_range_of(call, key);
     bool may_patch = old != NULL && old->bytes.size > 0 &&
         node_may_patch_key(call->node, range, call->bucket, key, value);
@@ -207,19 +212,21 @@ uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct val
     return put_in_range(call, key, value, NULL);
 }
 
+/* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
+ * EXPIRE of a big one): it is asked for here. */
+static bool admit_value(struct call *call, size_t size)
+{
+    enum { ASKED_FOR = 4096 };
+    enum err err = size <= ASKED_FOR ? OK : command_admit(call->node, call->command, size);
+    if (err == ERR_AGAIN) call->client->reruns.write_size = size;
+    if (err != OK) call_refuse_no_room(call, err);
+    return err == OK;
+}
+
 uint8_t *call_put_begin(
     struct call *call, struct bytes key, const struct value *value, const struct value *old)
 {
-    size_t size = value->bytes.size;
-    /* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
-     * EXPIRE of a big one): it is asked for here. */
-    enum { ASKED_FOR = 4096 };
-    enum err err = size <= ASKED_FOR ? OK : command_admit(call->node, call->command, size);
-    if (err != OK) {
-        if (err == ERR_AGAIN) call->client->reruns.write_size = size;
-        call_refuse_no_room(call, err);
-        return NULL;
-    }
+    if (!admit_value(call, value->bytes.size)) return NULL;
     const struct mode *mode = call_mode(call);
     return mode->put != NULL ? mode->put(call, key, value) : put_in_range(call, key, value, old);
 }
@@ -275,8 +282,20 @@ bool call_set_expiry(
     struct call *call, struct bytes key, const struct value *old, int64_t expires_ms)
 {
     struct value value = *old;
+    uint16_t range = call_mode(call)->put == NULL ? call_range_of(call, key) : 0;
+    if (range != 0 && node_may_patch_key(call->node, range, call->bucket, key, old) &&
+        node_may_renew(call->node, range, call->bucket, key, old)) {
+        value.expires_ms = expires_ms;
+        if (!admit_value(call, value.bytes.size)) return false;
+        announce_put(call, key, &value);
+        if (node_renew(call->node, range, call->bucket, key, &value)) return true;
+        call_refuse_no_room(call, ERR_TOO_LARGE);
+        return false;
+    }
+    if (!call_add_bytes(call, key, &value)) return false;
+    const struct value whole = value;
     value.expires_ms = expires_ms;
-    return call_rewrite(call, key, &value, old);
+    return call_rewrite(call, key, &value, &whole);
 }
 
 bool call_delete_in_range(struct call *call, struct bytes key)

@@ -109,7 +109,7 @@ bool call_put_value(struct call *call, struct bytes key, const struct value *val
  * key, as it is stored. NULL or empty: there is none. */
 bool call_rewrite(
     struct call *call, struct bytes key, const struct value *value, const struct value *old);
-/* Gives `old`, which is as in call_rewrite(), another expiry (0: none). */
+/* Gives a key another expiry (0: none). `old` is what call_get_header() has returned for it. */
 bool call_set_expiry(
     struct call *call, struct bytes key, const struct value *old, int64_t expires_ms);
 /* Like call_rewrite(), for a plain string of which `value` has only size and expiry. Returns a buffer that the caller

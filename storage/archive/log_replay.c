@@ -201,7 +201,7 @@ static enum err apply_link(
     struct buffer *out = &replay->patched[value->bytes.at == replay->patched[0].at];
     struct patch patch;
     TRY(patch_next(&encoded, &patch));
-    if (value->flags == FLAGS_DELETED || value->version != link->index - patch.age)
+    if (value->flags == FLAGS_DELETED || value->version != patch_base(&patch, link->index))
         return ERR_CORRUPT;
     TRY(patch_apply(&patch, value->bytes, out));
     *value = (struct value){.bytes = buffer_view(out),

@@ -194,6 +194,24 @@ CONTRACT(a_committed_value_is_returned_whole)
     store->ops->read_end(read);
 }
 
+CONTRACT(a_renewal_keeps_the_stored_bytes_and_is_damaged_without_them)
+{
+    static char text[20000];
+    memset(text, 'x', sizeof text - 1);
+    struct value found, renewal = {.bytes.size = sizeof text - 1, .expires_ms = 99, .version = 8};
+    put_one(store, 1, key_of(1, "k"), text, 0);
+    struct kv_write *write = begin(store);
+    cr_assert_eq(store->ops->put_packed(write, 1, key_of(1, "k"), &renewal), OK);
+    cr_assert_eq(store->ops->put_packed(write, 1, key_of(1, "lost"), &renewal), OK);
+    cr_assert_eq(store->ops->commit(write), OK);
+    struct kv_read *read = reading(store);
+    cr_assert_eq(store->ops->get(read, 1, key_of(1, "k"), &found), OK);
+    cr_expect(bytes_equal(found.bytes, bytes_of_text(text)) && found.expires_ms == 99 &&
+        found.version == 8);
+    cr_expect_eq(store->ops->get(read, 1, key_of(1, "lost"), &found), ERR_CORRUPT);
+    store->ops->read_end(read);
+}
+
 CONTRACT(values_of_every_size_survive_overwriting_by_every_other)
 {
     const size_t sizes[] = {0, 1, 100, 101, 2000, 2100, 4096, 70000, 16 << 20};

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/prng.h"
 #include "base/registry.h"
+#include "storage/engine_internal.h"
 #include "storage/image.h"
 #include "storage/patch.h"
 #include "tests/storage/replicated.h"
@@ -365,5 +366,146 @@ Test(patch, a_snapshot_has_the_patched_keys_of_entries_that_its_source_has_yet_t
     snapshot_progress(snapshot, &entries, &bytes);
     cr_expect_eq(entries, KEYS);
     snapshot_close(snapshot);
+    replica_destroy(&replica);
+}
+
+/* ---- renewals ---- */
+
+enum { SESSIONS = 12, SESSION_SIZE = 300, SESSION_KEY = 3 };
+
+struct session {
+    uint8_t key[SESSION_KEY], bytes[SESSION_SIZE];
+    uint64_t version; /* 0: it is absent */
+};
+
+static int64_t expiry_at(uint64_t version)
+{
+    return INT64_MAX - (int64_t)version;
+}
+
+static void change_session(struct replica *replica, struct session *session, uint8_t kind)
+{
+    uint8_t patch[PATCH_RENEWAL_MAX];
+    uint64_t index = replica->ranges[RANGE].proposed + 1;
+    struct effect effect = {.kind = kind,
+        .range = RANGE,
+        .expires_ms = expiry_at(index),
+        .key = bytes_of(session->key + 2, SESSION_KEY - 2)};
+    if (kind == EFFECT_PATCH_KEY)
+        effect.value = patch_encode_renewal(patch, SESSION_SIZE, session->version);
+    if (kind == EFFECT_PUT)
+        effect.value = bytes_of(memset(session->bytes, (int)index, SESSION_SIZE), SESSION_SIZE);
+    session->version = kind == EFFECT_DELETE ? 0 : index;
+    replica_append(replica, &effect);
+}
+
+static void expect_header(const struct session *session, const struct value *value)
+{
+    cr_assert_eq(value->version, session->version);
+    cr_assert(
+        value->expires_ms == expiry_at(session->version) && value->bytes.size == SESSION_SIZE);
+}
+
+static bool expect_session(void *sessions, struct bytes key, const struct value *value)
+{
+    const struct session *session = (const struct session *)sessions + key.at[2];
+    expect_header(session, value);
+    cr_assert(bytes_equal(value->bytes, bytes_of(session->bytes, SESSION_SIZE)));
+    return true;
+}
+
+static void read_session(
+    struct replica *replica, struct session *sessions, size_t which, bool is_header)
+{
+    struct value value;
+    struct bytes key = bytes_of(sessions[which].key, SESSION_KEY);
+    enum err err =
+        (is_header ? engine_get_header : engine_get)(replica->engine, RANGE, key, &value);
+    cr_assert_eq(err, sessions[which].version != 0 ? OK : ERR_NOT_FOUND);
+    if (err == OK && is_header) expect_header(&sessions[which], &value);
+    if (err == OK && !is_header) (void)expect_session(sessions, key, &value);
+}
+
+Test(patch, a_renewal_keeps_the_bytes_of_any_layer_through_checkpoints_and_crashes)
+{
+    struct replica replica = {.chunk_puts = 3};
+    struct session sessions[SESSIONS];
+    struct prng prng;
+    prng_init(&prng, 1);
+    for (size_t i = 0; i < SESSIONS; i++)
+        sessions[i] = (struct session){.key[2] = (uint8_t)i};
+    replica_create(&replica);
+    for (int step = 0; step < 6000; step++) {
+        size_t which = prng_below(&prng, SESSIONS), choice = prng_below(&prng, 100);
+        if (choice < 8) {
+            change_session(&replica, &sessions[which], choice < 6 ? EFFECT_PUT : EFFECT_DELETE);
+        } else if (choice < 40) {
+            if (sessions[which].version != 0)
+                change_session(&replica, &sessions[which], EFFECT_PATCH_KEY);
+        } else if (choice < 80) {
+            read_session(&replica, sessions, which, choice < 50);
+        } else if (choice < 85) {
+            cr_assert_eq(engine_scan(replica.engine, RANGE, bytes_of(NULL, 0), false,
+                             expect_session, sessions),
+                OK);
+        } else if (choice < 99) {
+            if (!engine_checkpoint_step(replica.engine))
+                engine_checkpoint(replica.engine, ignore, NULL);
+        } else {
+            replica_crash(&replica);
+            replica_open(&replica);
+        }
+        engine_read_done(replica.engine);
+        replica_poll(&replica);
+    }
+    replica_check_store(&replica);
+    replica_destroy(&replica);
+}
+
+Test(patch, a_row_that_is_prefetched_as_the_store_stops_being_cold_has_its_renewal)
+{
+    struct replica replica = {0};
+    struct session sessions[KV_BATCH_MAX];
+    replica_create(&replica);
+    for (size_t i = 0; i < KV_BATCH_MAX; i++) {
+        sessions[i] = (struct session){.key[2] = (uint8_t)i};
+        change_session(&replica, &sessions[i], EFFECT_PUT);
+    }
+    replica_checkpoint(&replica);
+    for (size_t i = 0; i < KV_BATCH_MAX; i++)
+        change_session(&replica, &sessions[i], EFFECT_PATCH_KEY);
+    replica.engine->cold_until_ns = 1;
+    for (size_t i = 0; i < KV_BATCH_MAX; i++)
+        engine_prefetch_add(replica.engine, RANGE, 0, bytes_of(sessions[i].key + 2, 1), true);
+    (void)engine_prefetch(replica.engine);
+    cr_assert(!engine_is_cold(replica.engine) && row_cache_bytes(&replica.engine->cache) > 0);
+    for (size_t i = 0; i < KV_BATCH_MAX; i++)
+        read_session(&replica, sessions, i, false);
+    engine_read_done(replica.engine);
+    replica_destroy(&replica);
+}
+
+Test(patch, the_image_of_a_backup_has_the_bytes_of_a_renewed_key)
+{
+    struct replica replica = {0};
+    struct session session = {0};
+    struct image *image;
+    struct image_cursor cursor;
+    struct bytes key;
+    struct value value;
+    replica_create(&replica);
+    change_session(&replica, &session, EFFECT_PUT);
+    cr_assert_eq(image_open(replica.engine, &image), OK);
+    while (image_state(image) == ERR_AGAIN) {
+        (void)engine_checkpoint_step(replica.engine);
+        replica_poll(&replica);
+    }
+    change_session(&replica, &session, EFFECT_PATCH_KEY);
+    image_fix(image);
+    cr_assert_eq(image_cursor_open(image, RANGE, bytes_of(NULL, 0), &cursor), OK);
+    cr_assert_eq(image_cursor_next(&cursor, &key, &value), OK);
+    (void)expect_session(&session, key, &value);
+    image_cursor_close(&cursor);
+    image_close(image);
     replica_destroy(&replica);
 }

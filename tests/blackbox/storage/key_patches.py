@@ -19,6 +19,7 @@ from released import V0_9, released  # noqa: E402
 LOGGED_MAX = 300
 FAR = 4102444800
 SCRIPT = "for i = 1, 9 do redis.call('APPEND', KEYS[1], i) redis.call('EXPIRE', KEYS[1], 9000) end"
+RENEWS_FIRST = "for i = 1, 2 do redis.call('EXPIRE', KEYS[1], 9000 + i) end redis.call('APPEND', KEYS[1], 'x')"
 Command = tuple[Any, ...]
 
 
@@ -117,13 +118,40 @@ def test_a_small_change_logs_few_bytes_and_survives_a_kill() -> None:
             ("BITFIELD", "note", "INCRBY", "u8", 80, 3), ("HSET", "hash", words[40], "x"), ("HINCRBY", "hash", "visits", 1),
             ("HDEL", "hash", words[2]), ("SADD", "set", "x"), ("SREM", "set", words[9]), ("LPUSH", "list", "x"), ("RPOP", "list"),
             ("ZADD", "zset", 99, "x"), ("ZPOPMIN", "zset"), ("XADD", "stream", "*", "field", "x"), ("PFADD", "hll", "x"),
-            ("EVALSHA", client.must("SCRIPT", "LOAD", SCRIPT), 1, "note")]
+            *(("EVALSHA", client.must("SCRIPT", "LOAD", script), 1, "note") for script in (SCRIPT, RENEWS_FIRST))]
         large = [(command, size) for command in changes if (size := logged_for(client, command)) > LOGGED_MAX]
         check(not large, "these commands log too many bytes:", large)
         expected = contents(client)
         node.kill9()
         check(contents(node.start().client()) == expected)
         check("damaged" not in node.stderr(), node.stderr())
+
+
+def own_memory(node: Node) -> int:
+    with open(f"/proc/{node.pid}/status", encoding="ascii") as status:
+        return next(int(line.split()[1]) << 10 for line in status if line.startswith("RssAnon:"))
+
+
+def test_an_expiry_copies_no_value_also_beside_a_long_script() -> None:
+    sessions = {f"session:{i}": f'{{"user":{i}}}' * 2000 if i % 2 else os.urandom(10000).hex() for i in range(1500)}
+    slow = "for _, key in ipairs(KEYS) do redis.call('PERSIST', key) end for i = 1, 3e7 do end return redis.call('GET', KEYS[1])"
+    with Node(args=("--memory", "1GiB")) as node:
+        node.client().must_all([("SET", key, value) for key, value in sessions.items()])
+        client = node.restart().client()
+        before = own_memory(node)
+        client.must_all([("EXPIREAT", key, FAR) for key in sessions])
+        check(own_memory(node) - before < 10 << 20, "the values take 30 MB, and the node has grown by", own_memory(node) - before)
+        first = list(sessions)[:100]
+        script = threading.Thread(target=node.client().must, args=("EVAL", slow, len(first), *first))
+        script.start()
+        replies = client.pipeline([command for key in list(sessions)[100:] for command in (("EXPIREAT", key, FAR + 1), ("GET", key))])
+        script.join()
+        check(replies[1::2] == [value.encode() for value in list(sessions.values())[100:]])
+        expected = {key.encode(): (value.encode(), -1 if key in first else FAR + 1) for key, value in sessions.items()}
+        for stop in (node.kill9, node.term):  # the WAL is replayed, and then the checkpoint is read
+            stop()
+            client = node.start().client()
+            check({key: (client.must("GET", key), client.must("EXPIRETIME", key)) for key in client.must("KEYS", "*")} == expected)
 
 
 def test_writes_of_one_key_in_any_order_are_replayed() -> None:
@@ -135,7 +163,8 @@ def test_writes_of_one_key_in_any_order_are_replayed() -> None:
         return chance.choice([
             ("SET", key, chance.randbytes(400)), ("APPEND", key, "x"), ("APPEND", key, "y"), ("EXPIREAT", key, FAR + chance.randrange(99)),
             ("PERSIST", key), ("DEL", key), ("HSET", key, *(chance.randbytes(9).hex() for _ in range(20))), ("RENAME", key, "{t}0"),
-            ("COPY", "{t}0", key, "REPLACE"), ("EVAL", "redis.call('EXPIREAT', KEYS[1], ARGV[1]) error('no')", 1, key, FAR)])
+            ("COPY", "{t}0", key, "REPLACE"), ("GETEX", key, "EXAT", FAR), ("EVAL", RENEWS_FIRST, 1, key),
+            ("EVAL", "redis.call('EXPIREAT', KEYS[1], ARGV[1]) error('no')", 1, key, FAR)])
 
     with Cluster(3) as cluster:
         for turn in range(600):
@@ -239,6 +268,7 @@ def test_patches_begin_once_no_feed_of_0_9_can_resume() -> None:
     with Node(args=("--memory", "64MiB")) as node:
         position = position_of(node)
         node.program = DURAMEN
+        node.restart().client().must("SET", "upgraded", "yes")
         check_feed(node.restart(), position)
         client = node.client()
         client.must("SET", "session", "s" * 999)
