@@ -68,10 +68,10 @@ def data_rows(data: Data, lab: Any) -> Iterator[Any]:
             with this.loaded(rows):
                 for row in rows:
                     try:
-                        each = rounds.setdefault((row, size), [])
-                        each.append(Result(row, size, data.rows()[row], *this.measure(row)))
-                        if lab.options.profile and len(each) == lab.rounds and median_of(each).ratio() < FLOOR:
-                            profile = median_of(each), this.profile(row)
+                        so_far = rounds.setdefault((row, size), [])
+                        so_far.append(Result(row, size, data.rows()[row], *this.measure(row)))
+                        if lab.options.profile and len(so_far) == lab.rounds and median_of(so_far).ratio() < FLOOR:
+                            profile = median_of(so_far), this.profile(row)
                             profiles.setdefault(data.name, []).append(profile)
                     except Failure as reason:
                         failures.append(f"{row}-{size}: {reason}")

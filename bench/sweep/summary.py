@@ -97,7 +97,8 @@ def profile_lines(by_data_set: Mapping[str, Sequence[Profile]]) -> list[str]:
     """A line of Markdown for each data set, with the mean shares of its rows."""
     if not by_data_set:
         return []
-    rows = [[name, " ".join(dict.fromkeys(f"`{result.name}`" for result, _ in profiles)), figure(min(result.ratio() for result, _ in profiles)),
+    rows = [[name, " ".join(dict.fromkeys(f"`{result.name}`" for result, _ in profiles)),
+             figure(min(result.ratio() for result, _ in profiles)),
              *(f"{statistics.mean(shares[stage] for _, shares in profiles):.0%}" for stage in (*STAGES, REST)),
              figure(min(map(bound_of, profiles)))] for name, profiles in by_data_set.items()]
     short = [f"`{profile[0].label()}` ({figure(bound_of(profile))})"
