@@ -2,6 +2,7 @@
 #include "cluster/node/bucket.h"
 #include "cluster/node/keepalive.h"
 #include "cluster/node/membership.h"
+#include "cluster/node/past.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/txn.h"
 #include "cluster/node/whole_values.h"
@@ -211,4 +212,22 @@ uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, str
 {
     (void)old;
     return node_put_as(node, range, bucket, key, value);
+}
+
+bool node_may_renew(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *old)
+{
+    return node_may_patch_key(node, range, bucket, key, old);
+}
+
+bool node_renew(
+    struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *value)
+{
+    (void)node, (void)range, (void)bucket, (void)key, (void)value;
+    UNREACHABLE();
+}
+
+void node_expect_past(struct node *node)
+{
+    (void)node;
 }

@@ -803,11 +803,6 @@ enum err node_past(struct node *node, uint16_t range, uint64_t index, bool reads
     return ERR_GAP;
 }
 
-void node_expect_past(struct node *node)
-{
-    (void)node;
-}
-
 void node_keep_past(struct node *node, uint16_t range, uint64_t index)
 {
     (void)node, (void)range, (void)index;
