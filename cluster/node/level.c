@@ -1,4 +1,5 @@
 #include "cluster/node/membership_internal.h"
+#include "cluster/node/whole_values.h"
 
 /* The protocol that the cluster speaks. What an older program would misread (fields of messages, kinds of requests and
  * records, formats) waits until all members speak the protocol that has it, so that nodes can be upgraded one by one,
@@ -60,7 +61,11 @@ static void raise_alone(struct node *node)
         .level_changed = true,
         .level = node->config.release->highest,
         .goal = node->config.release->highest};
-    if (level_prepare(node, decision.goal)) (void)membership_propose(node, &decision);
+    if (!level_prepare(node, decision.goal)) return;
+    /* the WAL gets the marks for older readers first, so that no restart finds the new level without them */
+    if (node->unmarked_lsn != 0 && decision.goal >= LEVEL_KEY_PATCHES)
+        node_mark_all_keys(node, true);
+    (void)membership_propose(node, &decision);
 }
 
 static void raise(struct node *node)
