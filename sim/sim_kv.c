@@ -18,7 +18,7 @@
 
 enum {
     SMALL_DISK_ROOM = 512 * 1024, /* never more ahead, so that it is used up within a run */
-    CLEARED_DISK_ROOM = 8 << 20,
+    CLEARED_DISK_ROOM = 128 << 20, /* a snapshot reserves twice its queue of 32 MiB */
     DICTIONARY_SIZE = 128, /* so that a short run trains several */
     AT_ONCE = 16 << 20,
 };
