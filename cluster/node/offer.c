@@ -385,12 +385,20 @@ static bool ask_for_request(struct node *node, struct execution_item *item)
     return true;
 }
 
-/* An origin that has stopped answering sends the request again, or has given up. */
+void offers_peer_down(struct node *node, uint16_t number)
+{
+    LIST_EACH (&node->requests.replies, struct execution_item, link, item) {
+        if (item->origin == number && item->offer != OFFER_NONE) item->offer = OFFER_DROPPED;
+    }
+}
+
+/* An origin that has stopped answering sends the request again, or has given up. One that has just started may
+ * reach this node before this node has connected to it; it would not send the request again. */
 static bool is_abandoned(const struct node *node, struct execution_item *item)
 {
     const struct peer *peer = peer_find(node, item->origin);
-    if (item->offer == OFFER_DROPPED || peer == NULL || !peer->up) return true;
-    if (item->offer == OFFER_REQUEST_WAITS || node_is_delayed(node))
+    if (item->offer == OFFER_DROPPED || peer == NULL) return true;
+    if (peer->up && (item->offer == OFFER_REQUEST_WAITS || node_is_delayed(node)))
         item->deadline_ns = request_deadline_ns(node);
     return node->host.now_ns >= item->deadline_ns;
 }

@@ -39,6 +39,8 @@ void offer_count(struct node *node, struct execution_item *item, size_t request_
 void offer_uncount(struct execution_item *item);
 /* Sends the reply of an item whose ticket is done, or offers it. */
 void offer_reply(struct node *node, struct execution_item *item);
+/* Ends the offers of an origin whose connection has closed. */
+void offers_peer_down(struct node *node, uint16_t number);
 
 /* Goes on with all offers of this node, in both roles. */
 void offers_turn(struct node *node);

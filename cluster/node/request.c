@@ -453,6 +453,7 @@ void requests_peer_down(struct node *node, uint16_t number)
     settle_lost(node, &lost);
     resting_peer_down(node, number);
     stays_peer_down(node, number);
+    offers_peer_down(node, number);
     /* a reply would not arrive: if the member lives it asks again */
     LIST_EACH (&node->requests.awaiting, struct execution_item, link, item) {
         if (item->origin == number) item_free(node, item);

@@ -10,6 +10,7 @@ unit_test(test_numbers SOURCES test_numbers.c driver_world.c USES cluster_node s
 unit_test(test_use SOURCES test_use.c driver_world.c USES cluster_node sim_world SUITES use)
 unit_test(test_receipt SOURCES test_receipt.c driver_world.c USES cluster_node sim_world SUITES receipt)
 unit_test(test_stay SOURCES test_stay.c driver_world.c USES cluster_node sim_world SUITES stay)
+unit_test(test_offer SOURCES test_offer.c driver_world.c USES cluster_node sim_world SUITES offer)
 unit_test(test_carry SOURCES test_carry.c driver_world.c USES cluster_node sim_world SUITES carry)
 unit_test(test_write_pace SOURCES test_write_pace.c driver_world.c USES cluster_node sim_world SUITES write_pace)
 unit_test(test_proposals SOURCES test_proposals.c driver_world.c USES cluster_node sim_world SUITES proposals)
