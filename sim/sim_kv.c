@@ -18,9 +18,8 @@
 
 enum {
     SMALL_DISK_ROOM = 512 * 1024, /* never more ahead, so that it is used up within a run */
-    CLEARED_DISK_ROOM = 128 << 20, /* a snapshot reserves twice its queue of 32 MiB */
+    CLEARED_DISK_ROOM = 8 << 20,
     DICTIONARY_SIZE = 128, /* so that a short run trains several */
-    AT_ONCE = 16 << 20,
 };
 
 struct kv_write {
@@ -51,6 +50,7 @@ struct store {
     uint64_t fail_after;
     enum err fail_with;
     bool full, is_cleared, is_cold;
+    bool is_installing; /* the next reserve() is for a part of a snapshot */
     uint64_t taken; /* its room on the disk; what it once took it keeps */
     uint64_t moves; /* of room to where a transaction wanted it */
 };
@@ -781,7 +781,7 @@ void sim_kv_set_cold(struct sim_kv_world *world, const char *name)
 /* Beside the values: entries of the expiry index, counts, marks of progress. */
 static uint64_t sim_growth(const struct kv *kv, uint64_t entries, uint64_t bytes)
 {
-    (void)kv;
+    kv->store->is_installing = entries == 0 && bytes > 0;
     return 2 * bytes + entries * 64 + 16384;
 }
 
@@ -789,8 +789,10 @@ static uint64_t sim_reserve(struct kv *kv, uint64_t wanted)
 {
     struct store *store = kv->store;
     uint64_t used = sim_map_bytes(store->root);
-    /* a snapshot asks for what it writes at once; others ask far ahead */
-    if (!store->full && wanted < AT_ONCE) return wanted;
+    /* A snapshot writes at once, so a disk that is not full has room for it. Others ask far ahead. */
+    bool is_installing = store->is_installing;
+    store->is_installing = false;
+    if (!store->full && is_installing) return wanted;
     uint64_t room = store->is_cleared ? CLEARED_DISK_ROOM : SMALL_DISK_ROOM;
     if (wanted > room) wanted = room;
     if (!store->full && store->taken < used + wanted) store->taken = used + wanted;
