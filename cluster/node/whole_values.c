@@ -250,8 +250,8 @@ void whole_values_tend(struct node *node)
     for (uint16_t range = 1; range <= (uint16_t)node->config.ranges; range++) {
         struct range_marks *marks = node_serves(node, range) ? marks_of(node, range) : NULL;
         if (marks == NULL) continue;
-        /* readers from before an upgrade get a mark too, because that outlasts a restart */
-        if (node->unmarked_lsn != 0 && node_level(node) >= LEVEL_KEY_PATCHES &&
+        /* readers from before an upgrade get a mark before the level rises, because a mark outlasts a restart */
+        if (node->unmarked_lsn != 0 && node->membership.table.goal >= LEVEL_KEY_PATCHES &&
             !has_mark_for_all(marks, NO_PATCHES))
             (void)node_mark_prefix(node, range, NODE_ALL_BUCKETS, NO_PATCHES);
         if (marks->all.count > 0) cache_expect_reads(&node->host); /* a reader may resume */
