@@ -29,8 +29,8 @@ enum err engine_patched(
     uint8_t stored[KEY_SIZE_MAX_STORED];
     struct bytes key = effect_stored_key(stored, put->bucket, put->key);
     struct value base = {0};
-    bool renews =
-        patch->age == 0 && !value_needs_bytes(put->flags) && !image_takes_effects(engine->image);
+    bool renews = patch_is_renewal(patch) && !value_needs_bytes(put->flags) &&
+        !image_takes_effects(engine->image);
     enum err err = engine_look_up(
         engine, put->range, key, renews ? UNPACK_FOR_HEADER : UNPACK_ALL, false, &base);
     if (err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT) return err;

@@ -192,7 +192,7 @@ uint64_t engine_prefetch_patches(struct engine *engine, struct bytes effects)
         for (struct bytes rest = effect.value; patch_next(&rest, &patch) == OK;) {
             uint8_t key[EFFECT_KEY_MAX];
             uint64_t read = probe_key(engine, effect.range, effect.bucket,
-                patch_put(&effect, &patch, key).key, patch.age == 0);
+                patch_put(&effect, &patch, key).key, patch_is_renewal(&patch));
             if (read > highest) highest = read;
         }
     }

@@ -117,7 +117,7 @@ enum err patch_next(struct bytes *rest, struct patch *patch_out)
     struct patch patch = {0};
     if (rest->size == 0) return ERR_NOT_FOUND;
     if (!varint_take(rest, &patch.number) || !varint_take(rest, &patch.age)) return ERR_CORRUPT;
-    if (patch.age == 0) {
+    if (patch_is_renewal(&patch)) {
         *patch_out = patch;
         return varint_take(rest, &patch_out->renewed) ? OK : ERR_CORRUPT;
     }
@@ -169,8 +169,8 @@ enum err patch_apply(const struct patch *patch, struct bytes base, struct buffer
         base = bytes_skip(base, dropped);
     }
     (void)take_into(at, &size, &base, base.size);
-    bool is_sound = patch->age == 0 ? size == patch->number
-                                    : checksum_of(bytes_of(at, size)) == patch->checksum;
+    bool is_sound = patch_is_renewal(patch) ? size == patch->number
+                                            : checksum_of(bytes_of(at, size)) == patch->checksum;
     if (size > VALUE_SIZE_MAX || !is_sound) return ERR_CORRUPT;
     buffer_wrote(out, size);
     return OK;

@@ -34,10 +34,15 @@ struct patch {
     struct bytes edits;
 };
 
+static inline bool patch_is_renewal(const struct patch *patch)
+{
+    return patch->age == 0;
+}
+
 /* Returns the version of the base, for a patch in the entry with this index. */
 static inline uint64_t patch_base(const struct patch *patch, uint64_t index)
 {
-    return patch->age == 0 ? patch->renewed : index - patch->age;
+    return patch_is_renewal(patch) ? patch->renewed : index - patch->age;
 }
 
 /* Writes the patch that turns `base` into `value`. Returns its size; 0: it does not fit into `room` bytes, or into

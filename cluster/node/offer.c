@@ -392,8 +392,8 @@ void offers_peer_down(struct node *node, uint16_t number)
     }
 }
 
-/* An origin that has stopped answering sends the request again, or has given up. One that has just started may
- * reach this node before this node has connected to it; it would not send the request again. */
+/* An origin whose connection has closed sends the request again, or has given up. An origin that has just started may
+ * send a request before this node has connected to it, and that origin would not repeat the request. */
 static bool is_abandoned(const struct node *node, struct execution_item *item)
 {
     const struct peer *peer = peer_find(node, item->origin);

@@ -54,8 +54,9 @@ uint8_t *node_put_as(struct node *node, uint16_t range, uint16_t bucket, struct 
  * released. */
 uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, struct bytes key,
     const struct value *value, const struct value *old);
-/* Returns whether node_renew() can serve for a key that node_may_patch_key() has allowed. `old` needs no bytes. */
-bool node_may_renew(
+/* Returns whether node_renew() can serve for a key that node_may_patch_key() has allowed, and counts the value
+ * against the limit of uncommitted renewals. `old` needs no bytes. */
+bool node_admit_renewal(
     struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *old);
 /* Gives a key another expiry, at a cost that does not grow with its size. `value` is the key's header in the pending
  * view, with that expiry. False: as NULL from node_put(). */

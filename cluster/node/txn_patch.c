@@ -90,8 +90,8 @@ uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, str
 
 /* ---- renewals ---- */
 
-/* The memtable counts a renewal with the size of its value, but only once it is applied. This count begins anew when
- * its first transaction has ended, so at most twice the limit waits. */
+/* The memtable counts the value of a renewal only after the apply, so the leader limits the renewals before that. The
+ * count restarts when the first counted transaction has ended, so renewals of at most twice the limit are in flight. */
 static bool count_renewal(struct node *node, size_t size)
 {
     const struct host_tickets *tickets = &node->host.tickets;
@@ -103,7 +103,7 @@ static bool count_renewal(struct node *node, size_t size)
     return node->txn.renewed_bytes <= node->host.cache.max;
 }
 
-bool node_may_renew(
+bool node_admit_renewal(
     struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *old)
 {
     const struct group *group = group_of(&node->host, range);
@@ -120,7 +120,7 @@ void txn_show_renewal(struct pending_entry *entry)
 {
     struct patch patch;
     enum err err = patch_next(&entry->effect.value, &patch);
-    ASSERT(err == OK && patch.age == 0);
+    ASSERT(err == OK && patch_is_renewal(&patch));
     entry->effect.kind = EFFECT_PUT;
     entry->effect.value = bytes_of(NULL, patch.number);
 }

@@ -212,8 +212,8 @@ uint8_t *call_put_in_range(struct call *call, struct bytes key, const struct val
     return put_in_range(call, key, value, NULL);
 }
 
-/* The dispatcher has asked for room for the arguments. A value may be much larger (COPY, SETRANGE,
- * EXPIRE of a big one): it is asked for here. */
+/* The dispatcher has reserved room for the arguments only. This function reserves room for a value that is much
+ * larger, as with COPY, SETRANGE or EXPIRE. */
 static bool admit_value(struct call *call, size_t size)
 {
     enum { ASKED_FOR = 4096 };
@@ -284,7 +284,7 @@ bool call_set_expiry(
     struct value value = *old;
     uint16_t range = call_mode(call)->put == NULL ? call_range_of(call, key) : 0;
     if (range != 0 && node_may_patch_key(call->node, range, call->bucket, key, old) &&
-        node_may_renew(call->node, range, call->bucket, key, old)) {
+        node_admit_renewal(call->node, range, call->bucket, key, old)) {
         value.expires_ms = expires_ms;
         if (!admit_value(call, value.bytes.size)) return false;
         announce_put(call, key, &value);

@@ -214,7 +214,7 @@ uint8_t *node_rewrite_as(struct node *node, uint16_t range, uint16_t bucket, str
     return node_put_as(node, range, bucket, key, value);
 }
 
-bool node_may_renew(
+bool node_admit_renewal(
     struct node *node, uint16_t range, uint16_t bucket, struct bytes key, const struct value *old)
 {
     return node_may_patch_key(node, range, bucket, key, old);
