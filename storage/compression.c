@@ -340,6 +340,7 @@ enum err compression_unpack(const struct compression *compression,
     struct decompressor *decompressor, struct buffer *scratch, struct value *value)
 {
     ASSERT(value->is_compressed);
+    if (decompressor->unpacks == UNPACK_AS_STORED) return OK;
     struct bytes packed = value->bytes;
     value->bytes = bytes_of(NULL, 0);
     value->is_compressed = false;

@@ -42,7 +42,12 @@ int64_t compression_saving(const struct value *stored);
 /* ---- for readers ---- */
 
 /* Which values are decompressed. The others are checked as usual, and returned with their size and bytes.at NULL. */
-enum unpack { UNPACK_ALL, UNPACK_FOR_HEADER /* those with value_needs_bytes() */, UNPACK_NONE };
+enum unpack {
+    UNPACK_ALL,
+    UNPACK_FOR_HEADER, /* those with value_needs_bytes() */
+    UNPACK_NONE,
+    UNPACK_AS_STORED, /* none, but they keep their compressed bytes and is_compressed */
+};
 
 /* Belongs to one reader, and is zeroed at first. */
 struct decompressor {
