@@ -217,6 +217,10 @@ static void run_randomkey(struct call *call)
         keyspace_random(call);
         return;
     }
+    if (!node_counted_roughly(call->node) && !call->in_exec) {
+        call->retry = RETRY_TIME;
+        return;
+    }
     struct random_walk walk = {.host = call->host,
         .bucket = call->bucket,
         .only_range = only_range(call),
@@ -358,7 +362,7 @@ const struct command commands_keyspace[] = {
         "O(N) with N being the number of keys in the database",
         "Find all keys matching the given pattern",
         .categories = "@keyspace @read @slow @dangerous"},
-    {"randomkey", 1, COMMAND_READ | COMMAND_KEYSPACE | COMMAND_COUNTS, SPECS(ALL_KEYS(READ)),
+    {"randomkey", 1, COMMAND_READ | COMMAND_KEYSPACE, SPECS(ALL_KEYS(READ)),
         run_randomkey, "", "1.0.0", "O(1)", "Return a random key from the keyspace"},
     {"scan", -2, COMMAND_READ | COMMAND_KEYSPACE, SPECS(VISIBLE_KEYS), run_scan,
         "cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0",

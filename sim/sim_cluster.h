@@ -131,6 +131,7 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(LARGE, "collections that became large")                                                      \
     X(MARKERS, "markers that were checked")                                                        \
     X(UNMARKED, "records found while their store was being marked")                                \
+    X(RUN_ENTRIES, "entries of sorted runs that were merged")                                      \
     X(WOKEN, "elements given to workers that had waited")                                          \
     X(SHARED, "series of pipelined commands in one transaction")                                   \
     X(SERIALIZED, "list-append transactions that committed")                                       \

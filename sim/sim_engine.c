@@ -175,6 +175,7 @@ static enum err open_node(struct world *world)
         .log_bytes_max = LOG_BYTES,
         .slot_size = SLOT_SIZE,
         .chunk_puts = CHUNK_PUTS,
+        .tiny_runs = world->io.seed % 8 != 0,
         .compression = true,
         .create = !world->made,
         .ctx = world,

@@ -12,6 +12,7 @@
 #include "storage/engine_meta.h"
 #include "storage/expiry_journal.h"
 #include "storage/marker.h"
+#include "storage/runs/run.h"
 
 /* All databases of a store are one ordered map (sim_map.h); a key there starts with the number of its database. A
  * snapshot is one reference to a root, and a transaction is a root of its own that replaces the store's at commit. */
@@ -23,6 +24,7 @@ enum {
 };
 
 struct kv_write {
+    struct kv_front front;
     struct kv *kv;
     struct map_node *root;
     bool active;
@@ -32,6 +34,7 @@ struct kv_write {
 };
 
 struct kv {
+    struct kv_front front;
     struct store *store;
     uint32_t ranges;
     bool read_only;
@@ -159,8 +162,9 @@ static void sim_get_batch(
 static void sim_probe(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
     const struct kv_gate *gate)
 {
-    (void)count;
-    uint64_t place = hash64(read->kv->store->commits, bytes_of(&tree, sizeof tree));
+    /* two keys of three begin a page, so that some checkpoints write runs and some do not */
+    uint64_t page = count == 1 && hash64(0, from) % 3 != 0 ? hash64(0, from) : 0;
+    uint64_t place = hash64(read->kv->store->commits + page, bytes_of(&tree, sizeof tree));
     (void)gate->admit(gate->ctx,
         &(struct kv_page){
             .kind = KV_FOR_GET, .extent = {place * KV_PAGE_SIZE, KV_PAGE_SIZE}, .at = from.at});
@@ -357,6 +361,62 @@ static enum err sim_expired(struct kv_read *read, struct kv_expiry from, int64_t
     return OK;
 }
 
+/* ---- blocks */
+
+static struct bytes block_name(uint8_t at[8], uint64_t number)
+{
+    store_u64_be(at, number);
+    return bytes_of(at, 8);
+}
+
+static enum err sim_block_get(struct kv_read *read, uint64_t number, struct bytes *block_out)
+{
+    ASSERT(read->active);
+    uint8_t at[8];
+    const struct map_node *node = map_get(read->root, SPACE_BLOCKS, block_name(at, number));
+    if (node == NULL) return ERR_NOT_FOUND;
+    *block_out = sim_map_value(node);
+    return OK;
+}
+
+static enum err sim_block_seek(struct kv_read *read, uint64_t *number)
+{
+    ASSERT(read->active);
+    uint8_t at[8], name[NAME_MAX_BYTES];
+    const struct map_node *node =
+        sim_map_from(read->root, name_of(name, SPACE_BLOCKS, block_name(at, *number)), false);
+    if (node == NULL || space_of(node) != SPACE_BLOCKS) return ERR_NOT_FOUND;
+    *number = load_u64_be(user_key(node).at);
+    return OK;
+}
+
+static const uint8_t *sim_block_admit(
+    struct kv_read *read, struct bytes part, enum kv_page_kind kind, const struct kv_gate *gate)
+{
+    struct kv_page page = {.kind = kind,
+        .extent = {hash64(0, part) * KV_PAGE_SIZE, KV_PAGE_SIZE},
+        .at = part.at,
+        .snapshot = read->kv->store->commits};
+    return gate->admit(gate->ctx, &page);
+}
+
+static enum err sim_block_put(struct kv_write *write, uint64_t number, struct bytes block)
+{
+    uint8_t at[8];
+    if (!write->active) return write->failed;
+    ASSERT(map_get(write->root, SPACE_BLOCKS, block_name(at, number)) == NULL);
+    map_put(&write->root, SPACE_BLOCKS, block_name(at, number), block);
+    return OK;
+}
+
+static enum err sim_block_del(struct kv_write *write, uint64_t number)
+{
+    uint8_t at[8];
+    if (!write->active) return write->failed;
+    map_del(&write->root, SPACE_BLOCKS, block_name(at, number));
+    return OK;
+}
+
 /* ---- writing */
 
 static void write_end(struct kv_write *write)
@@ -463,7 +523,7 @@ static enum err sim_put_packed(
         return write->failed = ERR_TOO_LARGE;
     }
     const struct map_node *old = map_get(write->root, range, key);
-    int64_t old_ms = old == NULL ? 0 : kv_value_expires(sim_map_value(old));
+    int64_t old_ms = old == NULL ? 0 : kv_value_indexed(sim_map_value(old));
     write->replaced = old != NULL;
     struct buffer room = {0};
     struct value renewed = *value, before = {.flags = VALUE_LOST};
@@ -475,9 +535,10 @@ static enum err sim_put_packed(
     }
     markers_follow(write, range, key, old, value);
     if (old == NULL) count_change(write, range, key, 1);
-    if (old_ms != value->expires_ms) {
+    int64_t new_ms = value->is_unindexed ? 0 : value->expires_ms;
+    if (old_ms != new_ms) {
         expiry_change(write, range, key, old_ms, false);
-        expiry_change(write, range, key, value->expires_ms, true);
+        expiry_change(write, range, key, new_ms, true);
     }
     uint8_t name_at[NAME_MAX_BYTES];
     struct bytes name = name_of(name_at, range, key);
@@ -503,7 +564,7 @@ static void remove_node(struct kv_write *write, uint16_t range, const struct map
     uint8_t at[NAME_MAX_BYTES];
     struct bytes name = bytes_of(memcpy(at, node->data, node->key_size), node->key_size);
     struct bytes key = bytes_of(name.at + FRONT, name.size - FRONT);
-    int64_t expires_ms = kv_value_expires(sim_map_value(node));
+    int64_t expires_ms = kv_value_indexed(sim_map_value(node));
     markers_follow(write, range, key, node, NULL);
     expiry_change(write, range, key, expires_ms, false);
     count_change(write, range, key, -1);
@@ -816,6 +877,20 @@ enum err sim_kv_rot(
     return OK;
 }
 
+/* Flips a bit of the first value in a block of a run. False: the node is no such block. Pages of the tree and keys of
+ * runs do not rot here, because only a real store can be condemned. */
+static bool rot_run(const struct map_node *node, struct prng *prng)
+{
+    uint64_t number = space_of(node) == SPACE_BLOCKS ? load_u64_be(user_key(node).at) : UINT64_MAX;
+    if (number % (1U << RUN_BLOCK_BITS) >= run_index_block(0)) return false;
+    uint8_t *page = (uint8_t *)(uintptr_t)sim_map_value(node).at;
+    size_t size = load_u16(page + RUN_PAGE_FRONT + 2);
+    if (size == 0) return false;
+    uint64_t bit = prng_below(prng, size * 8);
+    page[RUN_PAGE_FRONT + load_u16(page + sizeof(uint32_t)) + bit / 8] ^= (uint8_t)(1U << bit % 8);
+    return true;
+}
+
 enum err sim_kv_rot_any(struct sim_kv_world *world, const char *name, struct prng *prng,
     uint16_t *range_out, struct bytes *key_out)
 {
@@ -823,6 +898,11 @@ enum err sim_kv_rot_any(struct sim_kv_world *world, const char *name, struct prn
     uint8_t end_at[NAME_MAX_BYTES];
     struct bytes end = name_of(end_at, SPACE_META, bytes_of("", 0));
     uint64_t values = 0;
+    *range_out = 0;
+    *key_out = bytes_of(NULL, 0);
+    for (int tries = 0; root != NULL && tries < 8; tries++) {
+        if (rot_run(sim_map_at(root, prng_below(prng, sim_map_count(root))), prng)) return OK;
+    }
     /* values come before everything else; count them by their place */
     for (const struct map_node *node = root; node != NULL;) {
         if (bytes_compare(sim_map_key(node), end) < 0) {
@@ -876,6 +956,11 @@ const struct kv_ops sim_kv = {
     .cursor_next = sim_cursor_next,
     .cursor_close = sim_cursor_close,
     .expired = sim_expired,
+    .block_get = sim_block_get,
+    .block_seek = sim_block_seek,
+    .block_admit = sim_block_admit,
+    .block_put = sim_block_put,
+    .block_del = sim_block_del,
     .write_begin = sim_write_begin,
     .put = sim_put,
     .put_packed = sim_put_packed,

@@ -14,6 +14,7 @@ enum {
     SPACE_EXPIRY,
     SPACE_COUNTS,
     SPACE_MARKERS,
+    SPACE_BLOCKS,
     KEY_MAX = KEY_SIZE_MAX_STORED,
     EXPIRY_FRONT = 10,
     NAME_MAX_BYTES = FRONT + EXPIRY_FRONT + KEY_MAX,
@@ -75,6 +76,7 @@ static inline void map_del(struct map_node **root, uint32_t space, struct bytes 
 }
 
 struct kv_read {
+    struct kv_front front;
     struct kv *kv;
     struct kv_read *next;
     struct map_node *root;

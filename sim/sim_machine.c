@@ -265,6 +265,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .slot_size = cluster->collectors != NULL || cluster->watchers != NULL ? COLLECTING_SLOT_SIZE
                                                                               : SLOT_SIZE,
         .chunk_puts = CHUNK_PUTS,
+        .tiny_runs = machine->io.seed % 8 != 0,
         .entry_bytes = entry_bytes_of(machine),
         .txn_bytes_max = cluster->nemesis.scenario.large ? LOG_BYTES : 0,
         .compression = true,

@@ -48,6 +48,9 @@ static bool add_to_structure(void *ctx, struct bytes key, const struct value *va
 static void check_markers(const struct machine *machine, uint16_t range)
 {
     if (machine->cluster->result->faults[SIM_FAULT_ROT_STORE] > 0) return;
+    const char *problem = sim_audit_runs(node_engine(machine->node), range);
+    if (problem != NULL)
+        sim_cluster_violation(machine->cluster, "range %u on m%u: %s", range, machine->index, problem);
     struct marker_audit audit = sim_audit_markers(node_engine(machine->node), range);
     machine->cluster->result->seen[SIM_SEEN_MARKERS] += audit.sound;
     machine->cluster->result->seen[SIM_SEEN_UNMARKED] += audit.awaited;
@@ -231,6 +234,7 @@ void monitor_collect(struct machine *machine)
     struct engine_stats engine;
     engine_stats(node_engine(machine->node), &engine);
     seen[SIM_SEEN_CHECKPOINTS] += engine.checkpoints;
+    seen[SIM_SEEN_RUN_ENTRIES] += engine.merged;
 }
 
 void monitor_deinit(struct monitor *monitor)

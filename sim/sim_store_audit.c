@@ -6,6 +6,7 @@
 #include "sim/sim_kv.h"
 #include "storage/kv_check.h"
 #include "storage/marking.h"
+#include "storage/runs/kv_runs.h"
 
 static uint64_t digest_of(struct bytes key, const struct value *value)
 {
@@ -71,15 +72,20 @@ static void on_finding(void *ctx, bool missing, const char *sentence)
 
 void sim_verify_store(struct sim_client *client, struct engine *engine, uint32_t ranges)
 {
-    struct kv_check check = {.ops = &sim_kv,
+    const struct kv_ops *ops = engine_kv_ops(engine);
+    struct kv_check check = {.ops = ops,
         .kv = engine_kv(engine),
         .ranges = ranges,
         .expiry = true,
         .ctx = client,
         .found = on_finding};
-    if (client->damage_expected || sim_kv.read_begin(check.kv, &check.read) != OK) return;
+    if (client->damage_expected || ops->read_begin(check.kv, &check.read) != OK) return;
     (void)!kv_check(&check);
-    sim_kv.read_end(check.read);
+    ops->read_end(check.read);
+    for (uint16_t range = 0; range <= (uint16_t)ranges; range++) {
+        const char *problem = sim_audit_runs(engine, range);
+        if (problem != NULL) sim_violation(client, "range %u: %s", range, problem);
+    }
 }
 
 /* Returns the client's key that has pages or a chore because of this record. Its `at` is NULL if there is none. This
@@ -119,4 +125,61 @@ struct marker_audit sim_audit_markers(struct engine *engine, uint16_t range)
     sim_kv.read_end(read);
     engine_read_done(engine);
     return audit;
+}
+
+static bool is_listed(struct kv_read *read, uint16_t range, struct bytes key, int64_t expires_ms)
+{
+    const struct run_stack *stack = run_set_stack(runs_of(read), range, load_u16_be(key.at));
+    struct run_source source = runs_source(read);
+    uint8_t at[sizeof expires_ms + RUN_KEY_MAX];
+    store_u64_be(at, (uint64_t)expires_ms);
+    memcpy(at + sizeof expires_ms, key.at, key.size);
+    for (size_t i = 0; stack != NULL && i < stack->lists.count; i++) {
+        struct bytes entry = bytes_of(at, sizeof expires_ms + key.size), stored;
+        if (run_get(&source, stack->lists.at[i], entry, &stored) == OK) return true;
+    }
+    return false;
+}
+
+static const char *audit_key(
+    const struct kv_ops *ops, struct kv_read *read, uint16_t range, struct bytes key, const struct value *value)
+{
+    struct run_source source = runs_source(read);
+    struct bytes stored, owner = owner_of(key, value);
+    struct value found;
+    bool is_in_run = run_set_get(runs_of(read), &source, range, key, UINT64_MAX, &stored) == OK;
+    if (ops->get(read, range, key, &found) != OK || found.version != value->version)
+        return "a walk and a lookup differ";
+    if (value->expires_ms > 0 && (is_in_run || value->is_unindexed) && !is_listed(read, range, key, value->expires_ms))
+        return "a key's expiry is in no list";
+    if (is_in_run && owner.at != NULL && ops->has_marker(read, range, key, owner) != OK)
+        return "a large value in a run seems to have no marker";
+    return NULL;
+}
+
+const char *sim_audit_runs(struct engine *engine, uint16_t range)
+{
+    const struct kv_ops *ops = engine_kv_ops(engine);
+    const char *problem = NULL;
+    struct kv_read *read;
+    struct bytes key;
+    struct value value;
+    uint64_t keys = 0, counted = 0;
+    void *cursor;
+    enum err err = ops->read_begin(engine_kv(engine), &read);
+    if (err == OK) err = ops->counts(read, range, kv_add_count, &counted);
+    if (err == OK) err = ops->cursor_open(read, range, &cursor);
+    ASSERT(err == OK);
+    for (err = ops->cursor_seek(cursor, bytes_of(NULL, 0), &key, &value); err == OK && problem == NULL;
+        err = ops->cursor_next(cursor, &key, &value)) {
+        problem = audit_key(ops, read, range, key, &value);
+        keys++;
+    }
+    if (problem == NULL && err == ERR_UNREADABLE) problem = "a page of a run is missing";
+    if (problem == NULL && err == ERR_NOT_FOUND &&
+        (counted < keys || (counted > keys && runs_guesses(read, range) == 0)))
+        problem = "the number of keys is wrong";
+    ops->cursor_close(cursor);
+    ops->read_end(read);
+    return problem;
 }

@@ -28,5 +28,7 @@ struct marker_audit {
         awaited; /* absent while the store is still being marked, and a write would read the old value */
 };
 struct marker_audit sim_audit_markers(struct engine *engine, uint16_t range);
+/* Compares a range's keys with its counts, expiry lists and filters. Returns what is wrong, or NULL. */
+const char *sim_audit_runs(struct engine *engine, uint16_t range);
 
 #endif

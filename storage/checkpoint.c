@@ -21,6 +21,7 @@ enum {
     THROTTLED_DIVISOR = 8,
     PAUSE_FACTOR = 3,
     PAUSE_MS_MAX = 200,
+    MERGE_WORK = 2, /* to merge an entry takes so many times as long as to write it to a run */
 };
 
 static bool work(void *ctx);
@@ -139,7 +140,9 @@ enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_
 {
     *checkpoint = (struct checkpoint){.config = *config,
         .clearing = {.kv = config->kv, .table = config->table, .journal = config->journal},
-        .preparer = {.ops = config->ops, .kv = config->kv, .background = config->background}};
+        .upkeep = {.runs = config->runs, .limits = config->limits},
+        .preparer = {.ops = config->ops, .kv = config->kv, .background = config->background},
+        .output = {.tree = config->runs->tree, .page_size = config->limits->page_size}};
     ASSERT(config->chunk_puts > 0);
     checkpoint->room_ahead = ROOM_AHEAD;
     if (config->starts_small && config->ops->reserve != NULL) {
@@ -162,8 +165,18 @@ void checkpoint_deinit(struct checkpoint *checkpoint)
 {
     thread_stop(&checkpoint->thread);
     preparer_deinit(&checkpoint->preparer);
+    upkeep_deinit(&checkpoint->upkeep);
+    run_output_deinit(&checkpoint->output);
     free(checkpoint->clearing.buckets.at);
     undo_log_release(checkpoint->job.undo);
+}
+
+/* In entries: those with an expiry count again for the index. */
+static uint64_t total_work(const struct checkpoint *checkpoint)
+{
+    return memtable_count(checkpoint->job.memtable) + checkpoint->job.expiring -
+        checkpoint->position.listed + clearing_work(&checkpoint->clearing, NULL) +
+        MERGE_WORK * checkpoint->upkeep.owed;
 }
 
 void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job *job)
@@ -177,11 +190,14 @@ void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job
     checkpoint->weight = checkpoint->config.chunk_puts;
     clearing_start(&checkpoint->clearing, job->memtable, job->stored);
     atomic_store(&checkpoint->merged, 0);
-    atomic_store(&checkpoint->total,
-        memtable_count(job->memtable) + job->expiring + clearing_work(&checkpoint->clearing, NULL));
+    upkeep_start(&checkpoint->upkeep, &job->orders);
+    atomic_store(&checkpoint->may_merge, runs_totals(checkpoint->config.runs).runs > 0);
+    atomic_store(&checkpoint->total, total_work(checkpoint));
     checkpoint->entries = 0;
-    preparer_start(
-        &checkpoint->preparer, job->memtable, checkpoint->config.table->ranges, job->undo);
+    atomic_store(&checkpoint->output.has_guessed, false);
+    atomic_store(&checkpoint->preparer.looks_up, job->looks_up);
+    preparer_start(&checkpoint->preparer, job->memtable, checkpoint->config.table->ranges, job->undo,
+        &job->routing);
     atomic_store(&checkpoint->started_ns, now_ns(checkpoint));
     atomic_store(&checkpoint->progress_ns, atomic_load(&checkpoint->started_ns));
     atomic_store(&checkpoint->state, CHECKPOINT_RUNNING);
@@ -238,6 +254,8 @@ struct step {
     uint64_t entries;
     uint64_t weight; /* entries, big values counting more: what bounds a transaction */
     uint64_t weight_max;
+    uint64_t began_ns;
+    enum { STEP_JOURNAL, STEP_CLEARING, STEP_UPKEEP, STEP_ENTRIES } kind;
     bool is_full, finished;
 };
 
@@ -248,9 +266,25 @@ static enum err note_partial(struct checkpoint *checkpoint, struct step *step, u
     return range_table_write_partial(table, checkpoint->config.ops, step->write, range);
 }
 
-static enum err step_put_entries(struct checkpoint *checkpoint, struct step *step, bool *all_out)
+static enum err step_put(struct checkpoint *checkpoint, struct step *step,
+    const struct memtable_entry *entry, const struct prepared_entry *prepared)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
+    const struct memtable *memtable = checkpoint->job.memtable;
+    if (prepared->takes_run) {
+        step->at.listed += !entry->tombstone && entry->value.expires_ms != 0 &&
+            step->at.listed < checkpoint->job.expiring;
+        return run_output_add(&checkpoint->output, step->write, memtable, entry, prepared->knowledge);
+    }
+    TRY(entry->tombstone ? ops->del(step->write, entry->range, entry->key)
+                         : ops->put_packed(step->write, entry->range, entry->key, &entry->value));
+    /* before a snapshot can have the entry itself: whoever still has to ask the store is told of older ones only */
+    (void)memtable_settle(memtable, entry, ops->replaced(step->write));
+    return OK;
+}
+
+static enum err step_put_entries(struct checkpoint *checkpoint, struct step *step, bool *all_out)
+{
     struct memtable_cursor cursor;
     struct memtable_entry entry;
     memtable_seek(checkpoint->job.memtable, (uint16_t)step->at.range,
@@ -261,19 +295,12 @@ static enum err step_put_entries(struct checkpoint *checkpoint, struct step *ste
         memtable_cursor_next(&cursor);
     *all_out = false;
     while (memtable_cursor_get(&cursor, &entry)) {
-        step->is_full = step->weight >= step->weight_max;
-        step->weight += entry_weight(&entry);
-        if (!preparer_take(
-                &checkpoint->preparer, checkpoint->entries + step->entries, &entry.value))
-            step->is_full = true;
+        const struct prepared_entry *prepared =
+            preparer_take(&checkpoint->preparer, checkpoint->entries + step->entries, &entry.value);
+        step->is_full = prepared == NULL || step->weight >= step->weight_max;
         if (step->is_full) return OK;
-        if (entry.tombstone) {
-            TRY(ops->del(step->write, entry.range, entry.key));
-        } else {
-            TRY(ops->put_packed(step->write, entry.range, entry.key, &entry.value));
-        }
-        /* before a snapshot can have the entry itself: whoever still has to ask the store is told of older ones only */
-        memtable_settle(checkpoint->job.memtable, &entry, ops->replaced(step->write));
+        step->weight += prepared->weight;
+        TRY(step_put(checkpoint, step, &entry, prepared));
         step->entries++;
         ASSERT(entry.key.size <= sizeof step->at.key);
         memcpy(step->at.key, entry.key.at, entry.key.size);
@@ -292,6 +319,7 @@ static enum err step_put_range(struct checkpoint *checkpoint, struct step *step)
     TRY(step_put_entries(checkpoint, step, &all));
     if (!all) return note_partial(checkpoint, step, range);
     if (memtable_range_count(checkpoint->job.memtable, range) > 0) {
+        TRY(run_output_finish(&checkpoint->output, step->write));
         TRY(range_table_write(checkpoint->config.table, ops, step->write, range));
     }
     step->at.range++;
@@ -308,20 +336,19 @@ static enum err step_metas(struct checkpoint *checkpoint, struct step *step)
     return OK;
 }
 
-/* A journal from before a crash is applied first, and the job's own one last. */
-static bool applies_journal(const struct checkpoint *checkpoint)
+/* A journal from before a crash is applied first. The job has one for its merges, and one for its entries. */
+static bool applies_journal(const struct checkpoint *checkpoint, const struct step *step)
 {
     const struct expiry_journal *journal = checkpoint->config.journal;
     return journal->committed.pages > 0 &&
-        (journal->is_recovered || checkpoint->position.range == checkpoint->config.table->ranges);
+        (journal->is_recovered || step->at.range == checkpoint->config.table->ranges ||
+            (step->at.has_merged && atomic_load(&checkpoint->may_merge)));
 }
 
-/* A job that fits one full step gains nothing by a journal, and a full disk has no room for one. */
-static bool defers_expiry(const struct checkpoint *checkpoint)
+/* A full disk has no room for a journal. */
+static bool may_defer_expiry(const struct checkpoint *checkpoint)
 {
-    return checkpoint->config.journal->is_enabled && !checkpoint->tight &&
-        !is_short_of_room(checkpoint) &&
-        memtable_count(checkpoint->job.memtable) > checkpoint->config.chunk_puts;
+    return checkpoint->config.journal->is_enabled && !checkpoint->tight && !is_short_of_room(checkpoint);
 }
 
 static bool is_clearing(const struct checkpoint *checkpoint)
@@ -329,15 +356,33 @@ static bool is_clearing(const struct checkpoint *checkpoint)
     return checkpoint->position.cleared.done < checkpoint->clearing.buckets.count;
 }
 
+static enum err step_choose(struct checkpoint *checkpoint, struct step *step)
+{
+    step->kind = checkpoint->config.journal->is_recovered ? STEP_JOURNAL
+        : is_clearing(checkpoint)                         ? STEP_CLEARING
+                                                          : STEP_UPKEEP;
+    if (step->kind != STEP_UPKEEP) return OK;
+    if (!step->at.has_merged) {
+        TRY(upkeep_read(&checkpoint->upkeep, step->weight_max, is_short_of_room(checkpoint)));
+        if (checkpoint->upkeep.step != UPKEEP_NONE) return OK;
+        step->at.has_merged = checkpoint->position.has_merged = true;
+    }
+    step->kind = applies_journal(checkpoint, step) ? STEP_JOURNAL : STEP_ENTRIES;
+    if (step->kind == STEP_ENTRIES) atomic_store(&checkpoint->may_merge, false);
+    return OK;
+}
+
 /* This snapshot ends before the write transaction begins, since the map cannot grow while there is one. */
 static enum err step_prepare(struct checkpoint *checkpoint, struct step *step)
 {
     struct kv_read *read;
     enum err err = OK;
-    if (!applies_journal(checkpoint) && !is_clearing(checkpoint))
+    TRY(step_choose(checkpoint, step));
+    if (step->kind == STEP_UPKEEP) return OK;
+    if (step->kind == STEP_ENTRIES)
         return preparer_advance(&checkpoint->preparer, checkpoint->entries, step->weight_max);
     TRY(checkpoint->config.ops->read_begin(checkpoint->config.kv, &read));
-    if (applies_journal(checkpoint)) {
+    if (step->kind == STEP_JOURNAL) {
         err = expiry_journal_load(checkpoint->config.journal, read, step->weight_max);
     } else {
         if (checkpoint->job.undo != NULL && checkpoint->clearing.keys > 0)
@@ -348,19 +393,34 @@ static enum err step_prepare(struct checkpoint *checkpoint, struct step *step)
     return err;
 }
 
+/* A range that is being replaced must have no changes in the journal. */
+static enum err step_upkeep(struct checkpoint *checkpoint, struct step *step)
+{
+    struct expiry_journal *journal = checkpoint->config.journal;
+    struct range_meta meta =
+        range_table_wanted(checkpoint->config.table, checkpoint->upkeep.merge.merge.range);
+    if (may_defer_expiry(checkpoint) && (meta.flags & RANGE_META_INSTALLING) == 0)
+        checkpoint->config.ops->defer_expiry(step->write, &journal->changes);
+    TRY(upkeep_write(&checkpoint->upkeep, step->write, is_short_of_room(checkpoint)));
+    return expiry_journal_append(journal, step->write);
+}
+
 static enum err step_fill(struct checkpoint *checkpoint, struct step *step)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
     struct expiry_journal *journal = checkpoint->config.journal;
-    if (applies_journal(checkpoint))
-        return expiry_journal_apply(journal, step->write, step->weight_max);
-    if (is_clearing(checkpoint))
+    if (step->kind == STEP_JOURNAL) return expiry_journal_apply(journal, step->write, step->weight_max);
+    if (step->kind == STEP_CLEARING)
         return clearing_write(
             &checkpoint->clearing, &step->at.cleared, step->write, step->weight_max);
-    if (defers_expiry(checkpoint)) ops->defer_expiry(step->write, &journal->changes);
+    if (step->kind == STEP_UPKEEP) return step_upkeep(checkpoint, step);
+    /* a job that fits one full step gains nothing by a journal */
+    if (may_defer_expiry(checkpoint) && memtable_count(checkpoint->job.memtable) > checkpoint->config.chunk_puts)
+        ops->defer_expiry(step->write, &journal->changes);
     while (step->at.range < checkpoint->config.table->ranges && !step->is_full &&
         step->weight < step->weight_max)
         TRY(step_put_range(checkpoint, step));
+    TRY(run_output_flush(&checkpoint->output, step->write));
     TRY(expiry_journal_append(journal, step->write));
     if (step->at.range < checkpoint->config.table->ranges || journal->pending.pages > 0) return OK;
     TRY(step_metas(checkpoint, step));
@@ -379,9 +439,17 @@ static void step_publish(struct checkpoint *checkpoint, const struct step *step)
     checkpoint->entries += step->entries;
     const struct expiry_journal *journal = checkpoint->config.journal;
     uint64_t now = now_ns(checkpoint);
-    uint64_t merged = checkpoint->entries + clearing_work(&checkpoint->clearing, &step->at.cleared);
-    if (journal->sorted.count > 0 && !journal->is_recovered)
-        merged += checkpoint->job.expiring * journal->pending.applied / journal->sorted.count;
+    const struct upkeep *upkeep = &checkpoint->upkeep;
+    uint64_t merged = checkpoint->entries + clearing_work(&checkpoint->clearing, &step->at.cleared) +
+        MERGE_WORK * (upkeep->paid < upkeep->owed ? upkeep->paid : upkeep->owed);
+    if (journal->sorted.count > 0 && step->at.range == checkpoint->config.table->ranges) {
+        merged += (checkpoint->job.expiring - step->at.listed) * journal->pending.applied /
+            journal->sorted.count;
+    }
+    /* writers are paced by the speed of the work that must be done */
+    if (step->kind == STEP_UPKEEP && !upkeep->is_owed)
+        atomic_fetch_add(&checkpoint->started_ns, now - step->began_ns);
+    atomic_store(&checkpoint->total, total_work(checkpoint));
     atomic_store(&checkpoint->merged, merged);
     atomic_store(&checkpoint->progress_ns, now);
     if (step->finished) {
@@ -419,11 +487,17 @@ static void step_learn(struct checkpoint *checkpoint, enum err err)
 static enum err step_run(struct checkpoint *checkpoint)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
-    struct step step = {.at = checkpoint->position, .weight_max = step_weight(checkpoint)};
+    struct step step = {.at = checkpoint->position, .weight_max = step_weight(checkpoint), .began_ns = now_ns(checkpoint)};
     enum err err = step_prepare(checkpoint, &step);
     /* also after an error: if that is damage, only a write reports it to the owner */
-    TRY(ops->write_begin(checkpoint->config.kv, &step.write));
-    TRY(kv_finish(ops, step.write, err != OK ? err : step_fill(checkpoint, &step)));
+    enum err begun = ops->write_begin(checkpoint->config.kv, &step.write);
+    err = begun != OK ? begun : kv_finish(ops, step.write, err != OK ? err : step_fill(checkpoint, &step));
+    upkeep_outcome(&checkpoint->upkeep, err == OK);
+    run_output_outcome(&checkpoint->output, err == OK);
+    /* the memtable may have the deletions that make room for the merge */
+    if (err == ERR_FULL && step.kind == STEP_UPKEEP && step.weight_max <= SMALLER)
+        atomic_store(&checkpoint->upkeep.hurry, UPKEEP_STOPS);
+    TRY(err);
     atomic_store(&checkpoint->failing, false);
     step_learn(checkpoint, OK); /* when the job is done, the owner may begin the next one */
     step_publish(checkpoint, &step);
@@ -502,7 +576,7 @@ void checkpoint_allow_marking(struct checkpoint *checkpoint)
     if (checkpoint->may_mark) return;
     thread_lock(&checkpoint->thread);
     checkpoint->may_mark = true;
-    checkpoint->marking = (struct marking){.ops = config->ops,
+    checkpoint->marking = (struct marking){.ops = config->runs->tree,
         .kv = config->kv,
         .clock = config->clock,
         .ranges = config->table->ranges,

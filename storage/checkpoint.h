@@ -11,12 +11,14 @@
 #include "storage/marking.h"
 #include "storage/preparer.h"
 #include "storage/range_table.h"
+#include "storage/runs/upkeep.h"
 #include "wal/wal.h"
 
 /* Brings one sealed memtable into the bottom store.
  *
- * The work is a sequence of steps, each one fully synced transaction of at most `chunk_puts` entries
- * that are neighbours in key order: the cost of LMDB is pages, so a big sorted batch in small
+ * It removes the flushed buckets (clearing.h), merges runs (runs/upkeep.h), and then writes each entry to a run or to the
+ * tree (runs/routing.h). The work is a sequence of steps, each one fully synced transaction of at most `chunk_puts` pages
+ * for keys that are neighbours: the cost of LMDB is pages, so a big sorted batch in small
  * contiguous transactions is fastest, and keeps the file small and the log's disk free in between.
  * A range's meta is written in the transaction that completes the range; the last one has the metas of ranges
  * without entries, and the store's applied LSN. A step that fails is repeated, and is smaller if there was no room;
@@ -30,6 +32,8 @@ enum checkpoint_state { CHECKPOINT_IDLE, CHECKPOINT_RUNNING, CHECKPOINT_DONE };
 struct checkpoint_config {
     const struct kv_ops *ops;
     struct kv *kv;
+    struct runs *runs;
+    const struct run_limits *limits;
     const struct clock *clock;
     struct range_table *table;
     struct expiry_journal *journal;
@@ -45,6 +49,9 @@ struct checkpoint_job {
     const struct tally *stored; /* the store's numbers of keys; only for checkpoint_start() */
     struct undo_log *undo; /* of a running backup, or NULL; the checkpoint releases it */
     uint64_t expiring; /* about so many of its entries have an expiry */
+    struct routing routing;
+    struct upkeep_orders orders;
+    bool looks_up; /* as in struct preparer */
     lsn_t lsn; /* everything up to here is in memtable or store */
     lsn_t promised;
     uint64_t segment;
@@ -53,6 +60,8 @@ struct checkpoint_job {
 /* How much of a job is in the store. */
 struct checkpoint_position {
     struct clearing_position cleared;
+    bool has_merged; /* the upkeep is done */
+    uint64_t listed; /* entries in runs that have an expiry */
     uint32_t range; /* entries of lower ranges are in the store */
     uint16_t key_size; /* and those of `range` up to this key */
     uint8_t key[KEY_SIZE_MAX_STORED];
@@ -66,7 +75,10 @@ struct checkpoint {
 
     struct checkpoint_position position; /* written by the worker, under the lock */
     struct clearing clearing; /* comes before the memtable's entries */
+    struct upkeep upkeep;
+    atomic_bool may_merge; /* so the journal may get changes for any range */
     struct preparer preparer;
+    struct run_output output;
     uint64_t weight; /* of the next step; the worker's alone */
     uint32_t repeats; /* of the last step; the worker's alone */
     bool tight; /* a step of this job found no room; the worker's alone */

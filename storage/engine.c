@@ -113,15 +113,6 @@ static void want_metas(struct engine *engine)
     }
 }
 
-/* A checkpoint into a large store rewrites most leaves however many keys it has. So while checkpoints slow the writers,
- * the loop spends the time that it would wait on fitting more keys into the memtable. */
-static bool should_compress(struct engine *engine)
-{
-    struct kv_stats stats = {0};
-    if (engine->has_paced) engine->config.kv->stats(engine->kv, &stats);
-    return stats.file_bytes > engine->config.memory;
-}
-
 enum err engine_seal(struct engine *engine)
 {
     ASSERT(engine->sealed.memtable == NULL);
@@ -130,7 +121,6 @@ enum err engine_seal(struct engine *engine)
     TRY(layer_open(engine, &fresh));
     engine->sealed = engine->active;
     engine->active = fresh;
-    engine->compresses = should_compress(engine);
     engine->seal_wanted = engine->has_paced = false;
     engine->seals++;
     /* Data comes in although the oldest record that is not applied has not moved. While the log is replayed it
@@ -158,6 +148,7 @@ enum err engine_seal(struct engine *engine)
         ASSERT(job.lsn <= stats.durable);
         job.segment = engine->sealed_segment = wal_segment(engine->wal);
     }
+    engine_plan_runs(engine, &job);
     checkpoint_start(&engine->checkpoint, &job);
     return OK;
 }
@@ -221,6 +212,7 @@ void engine_publish(struct engine *engine)
     memtable_reset(engine->spare, engine->seal_bytes);
     engine->sealed.memtable = NULL;
     layer_close(&engine->sealed);
+    engine_runs_published(engine);
     engine_expiry_restart(engine);
     trim_log(engine);
     tell_waiters(engine);
@@ -267,7 +259,8 @@ uint64_t engine_growth(struct engine *engine, size_t size)
         entries += (uint64_t)(left * (double)memtable_count(engine->sealed.memtable));
         bytes += (uint64_t)(left * (double)bytes_to_store(&engine->sealed));
     }
-    return engine->config.kv->growth(engine->kv, entries, bytes);
+    /* a merge of new keys takes a little more space in the tree than it frees */
+    return engine->config.kv->growth(engine->kv, entries, bytes + engine->run_totals.bytes / 8);
 }
 
 /* The disk has no room for `size` bytes more, and waiting would not change that. */
@@ -327,7 +320,7 @@ static bool needs_full_speed(struct engine *engine)
     if (engine_now_ns(engine) - engine->sealed.first_ns < LIGHT_LOAD_MS * MILLISECOND) return true;
     return 2 * active_fill(engine) > checkpoint_progress(&engine->checkpoint) ||
         engine->has_paced || engine->waiting_since_ns != 0 || engine->waiter_count > 0 ||
-        engine->full || active_is_due(engine);
+        engine->full || active_is_due(engine) || engine_waits_for_upkeep(engine);
 }
 
 static void maintain(struct engine *engine)
@@ -336,7 +329,8 @@ static void maintain(struct engine *engine)
         engine_publish(engine);
         if (!engine->active.used) engine_reserve_anew(engine); /* the reserve may shrink */
     }
-    if (engine->sealed.memtable == NULL && active_is_due(engine)) {
+    if (atomic_load(&engine->checkpoint.may_merge)) engine_hurry_upkeep(engine, active_is_due(engine));
+    if (engine->sealed.memtable == NULL && (active_is_due(engine) || engine_upkeep_is_due(engine))) {
         enum err err = engine_seal(engine);
         if (err != OK)
             log_warn("a checkpoint cannot begin now and will be tried again; if this goes on, "
@@ -593,24 +587,13 @@ void engine_grow(struct engine *engine)
     checkpoint_room_grow(&engine->checkpoint);
 }
 
-static bool note_expiring(void *ctx, uint16_t range, struct bytes key, int64_t expires_ms)
-{
-    (void)range, (void)key, (void)expires_ms;
-    *(bool *)ctx = true;
-    return false;
-}
-
 bool engine_may_sleep(struct engine *engine, uint32_t duration_ms, int64_t until_ms)
 {
     bool seals = engine->sealed.memtable != NULL || engine->seal_wanted ||
         (engine->active.used && age_ms(engine) + duration_ms >= seal_age_ms(engine));
-    bool expires = expiry_heap_is_due(&engine->active.expiry, until_ms);
-    if (seals || expires || engine->full || !wal_is_quiet(engine->wal) ||
-        atomic_load(&engine->compaction.state) != COMPACTION_IDLE || engine_reading(engine) != OK)
-        return false;
-    enum err err =
-        engine->config.kv->expired(engine->read, engine->expiry, until_ms, note_expiring, &expires);
-    return err == OK && !expires;
+    return !seals && !expiry_heap_is_due(&engine->active.expiry, until_ms) && !engine->full &&
+        wal_is_quiet(engine->wal) && atomic_load(&engine->compaction.state) == COMPACTION_IDLE &&
+        !engine_upkeep_is_due(engine) && !engine_store_expires(engine, until_ms);
 }
 
 enum err layer_apply(
@@ -630,11 +613,6 @@ enum err layer_apply(
         .version = version,
         .flags = effect->flags,
     };
-    if (owner != NULL && owner->compresses && !value_lacks_bytes(&value)) {
-        owner->packed.size = 0;
-        value = compression_try_pack(
-            owner->config.kv->compression(owner->kv), effect->range, &value, &owner->packed);
-    }
     TRY(memtable_put(memtable, effect->range, key, &value));
     if (owner == NULL || effect->expires_ms == 0) return OK;
     return expiry_heap_add(&owner->active.expiry, effect->expires_ms, effect->range, key);
@@ -783,7 +761,7 @@ void engine_checkpoint_forget(struct engine *engine, const void *ctx)
 bool engine_range_in_memory(const struct engine *engine, uint16_t range)
 {
     ASSERT(range <= engine->config.ranges);
-    if (engine->journal.is_recovered) return true;
+    if (engine->journal.is_recovered || atomic_load(&engine->checkpoint.may_merge)) return true;
     const struct memtable *memtables[] = {engine->active.memtable, engine->sealed.memtable};
     for (int i = 0; i < 2; i++) {
         if (memtables[i] == NULL) continue;
@@ -894,6 +872,7 @@ void engine_stats(struct engine *engine, struct engine_stats *stats_out)
         .broken = atomic_load(&engine->scrub.broken),
         .orphans = atomic_load(&engine->scrub.orphans),
     };
+    engine_run_stats(engine, stats_out);
     wal_stats(engine->wal, &stats_out->wal);
     engine->config.kv->stats(engine->kv, &stats_out->kv);
     stats_out->damaged += stats_out->kv.unreadable;

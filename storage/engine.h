@@ -44,6 +44,7 @@ struct engine_config {
     lsn_t accept_loss;
     uint64_t map_size; /* of the bottom store; 0: sized to the disk */
     uint32_t chunk_puts; /* entries per checkpoint transaction; 0: default */
+    bool tiny_runs; /* for tests: a store of any size gets sorted runs, with small pages and limits */
     bool background; /* own checkpoint thread, slot filling in the background */
     bool
         create; /* nothing was ever served from here; if not set, a missing store or log is damage */
@@ -104,9 +105,13 @@ void engine_raise_format(struct engine *engine);
 void engine_allow_markers(struct engine *engine);
 void engine_marking_step(struct engine *engine);
 
+/* The folder has format 8, so the store may get sorted runs (storage/runs/kv_runs.h). */
+void engine_allow_runs(struct engine *engine);
+
 /* The engine's parts; they stay its own. */
 struct wal *engine_wal(struct engine *engine);
 struct kv *engine_kv(struct engine *engine);
+const struct kv_ops *engine_kv_ops(const struct engine *engine);
 /* Everything up to here is in the bottom store. */
 lsn_t engine_checkpointed(const struct engine *engine);
 
@@ -260,11 +265,15 @@ enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct b
     bool after, const struct engine_keys *keys, struct engine_cursor **cursor_out) MUST_CHECK;
 
 /* Number of keys of a bucket (expired ones not yet removed included), in all data ranges of this node, or in one:
- * exact if engine_settle() has returned true in this turn, else perhaps too high. */
+ * exact if engine_settle() and then engine_count_runs() have returned true in this turn. Else it is an estimate, which
+ * is not 0 if there are keys. A bucket that has no runs needs only the first call, and is never counted too low. */
 uint64_t engine_count(const struct engine *engine, uint16_t bucket);
 uint64_t engine_count_range(const struct engine *engine, uint16_t range, uint16_t bucket);
 /* Finds out which keys in memory are new, and so count, for at most 2 ms a turn. True: this is known of all. */
 bool engine_settle(struct engine *engine);
+/* Returns whether that is known of the keys in runs, too. If not, checkpoints find it out for as long as the caller
+ * asks every second, and call wake(). */
+bool engine_count_runs(struct engine *engine);
 /* Returns the disk read that engine_settle() waits for, or 0; and about how many keys it has left. */
 uint64_t engine_settle_read(const struct engine *engine, uint64_t *keys_out);
 /* Whether the key exists, expired or not. */
@@ -364,6 +373,9 @@ struct engine_stats {
     uint64_t checkpoint_ended_ns; /* when that was, by the monotonic clock; 0: none yet */
     uint64_t checkpoint_failures;
     bool checkpoint_running;
+    uint64_t runs, run_bytes, run_index_bytes; /* sorted runs: on disk, and in memory */
+    uint64_t merged; /* entries of runs that went to the trees */
+    uint64_t merge_backlog; /* entries by which the runs exceed their limits */
     bool full; /* engine_is_full() */
     uint64_t throttled; /* flushes that were delayed */
     uint64_t

@@ -97,7 +97,8 @@ static void go_on(struct engine *engine)
             compaction_start(engine);
         return;
     }
-    engine->compaction.checkpoints--;
+    /* deleted keys keep their space until their runs are merged */
+    engine->compaction.checkpoints = engine_has_runs(engine) ? CHECKPOINTS : engine->compaction.checkpoints - 1;
     engine->compaction.waits = true;
     engine_checkpoint(engine, on_checkpoint, engine);
 }
@@ -150,7 +151,7 @@ static bool is_idle(struct engine *engine)
     if (engine->compaction.looked_ns == 0) engine->compaction.looked_ns = now_ns;
     if (now_ns - engine->compaction.looked_ns < idle_ns || now_ns - ended_ns < idle_ns)
         return false;
-    return !engine->active.used && engine->sealed.memtable == NULL;
+    return !engine->active.used && engine->sealed.memtable == NULL && !engine_has_runs(engine);
 }
 
 void engine_compact_tick(struct engine *engine)

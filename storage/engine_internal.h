@@ -91,10 +91,18 @@ struct engine {
     size_t paced_bytes; /* of the active memtable, at the last engine_pace_ms() */
     uint64_t paced_until_ns; /* when that much may have been written */
     bool has_paced; /* writers, during this checkpoint */
-    bool compresses; /* values as they enter the active memtable */
-    struct buffer packed; /* the last of them */
     struct decompressor *decompressor; /* of `read` */
     struct checkpoint checkpoint;
+    struct runs *runs; /* config.kv are its calls */
+    struct run_limits run_limits;
+    struct run_totals run_totals; /* before the running checkpoint, like the next two */
+    uint64_t keys_below_runs;
+    struct tally wrong_guesses; /* about so many keys of `stored` are counted twice */
+    bool allows_runs;
+    uint64_t runs_chosen_ns; /* when a checkpoint last preferred a run to the tree */
+    uint64_t counts_until_ns; /* so long somebody waits for exact numbers of keys */
+    uint64_t upkeep_steps, upkeep_due_ns; /* as of the last checkpoint; no earlier does one begin for upkeep */
+    int64_t expired_until; /* of the last engine_expired() */
     struct expiry_journal journal;
     bool has_all_markers; /* in `read`; false also before that is looked up */
     uint64_t marker_hits; /* prefetches of markers since one has needed the disk */
@@ -173,6 +181,29 @@ void engine_fit_cache(struct engine *engine);
 /* Takes over a checkpoint that has finished (checkpoint_collect()): the sealed layer is in the store and goes. */
 void engine_publish(struct engine *engine);
 
+/* ---- engine_open.c ---- */
+
+/* Returns the size of a memtable while there are no runs. */
+size_t engine_seal_bytes_of(size_t memory);
+
+/* ---- engine_runs.c ---- */
+
+/* Puts the runs in front of the open store. */
+enum err engine_open_runs(struct engine *engine) MUST_CHECK;
+/* Takes the numbers of keys and of runs from the store, while no checkpoint runs. */
+void engine_load_runs(struct engine *engine);
+/* Fills in the job's part about runs; engine_runs_published() follows its checkpoint. */
+void engine_plan_runs(struct engine *engine, struct checkpoint_job *job);
+void engine_runs_published(struct engine *engine);
+/* The store has runs or their garbage. */
+bool engine_has_runs(const struct engine *engine);
+/* A checkpoint should begin for the sake of the runs; somebody waits for that work. */
+bool engine_upkeep_is_due(const struct engine *engine);
+bool engine_waits_for_upkeep(const struct engine *engine);
+/* Ends the optional upkeep of the running checkpoint if anything waits for that checkpoint. */
+void engine_hurry_upkeep(struct engine *engine, bool is_next_due);
+void engine_run_stats(struct engine *engine, struct engine_stats *stats);
+
 /* ---- engine_compact.c ---- */
 
 /* From engine_tick(): goes on with a compaction, or begins one if the node is idle and it is worth it. */
@@ -201,6 +232,9 @@ enum err engine_patched(
 /* Adds the pages on the way to a key to the batch of engine_prefetch(). Returns whether one waits for the disk. */
 bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes key);
 
+/* Returns the gate for reads that must not wait for the disk, or NULL while the store is warm. engine_prefetch() then
+ * returns the read that a refused page needs. */
+const struct kv_gate *engine_cold_gate(struct engine *engine, struct kv_gate *room);
 /* kv_ops.random_key(), which does not wait for the disk. */
 struct bytes engine_random_stored_key(
     struct engine *engine, uint16_t range, struct bytes low, struct bytes high, struct prng *prng);
@@ -219,6 +253,20 @@ bool engine_is_renewed(
 bool engine_is_recent(struct engine *engine, uint16_t range, struct bytes key);
 /* Takes the numbers of keys in a range from the store, after which its seals count. */
 void engine_load_counts(struct engine *engine, uint16_t range);
+/* The newest memtable that knows the key answers. MEMTABLE_MISS: it is up to the store. */
+static inline enum memtable_found engine_find_in_memory(
+    const struct engine *engine, uint16_t range, struct bytes key, struct value *value_out)
+{
+    enum memtable_found found = memtable_get(engine->active.memtable, range, key, value_out);
+    if (found == MEMTABLE_MISS && engine->sealed.memtable != NULL)
+        found = memtable_get(engine->sealed.memtable, range, key, value_out);
+    return found;
+}
+
+/* ---- engine_expiry.c ---- */
+
+/* Returns whether the store may have keys that expire by then, or cannot tell. */
+bool engine_store_expires(struct engine *engine, int64_t until_ms);
 /* The store's index by expiry got new entries, maybe at times whose keys were handed out already. */
 void engine_expiry_restart(struct engine *engine);
 

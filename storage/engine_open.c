@@ -103,6 +103,7 @@ static enum err open_store(struct engine *engine, struct engine_report *report)
     if (err == ERR_GAP && config->local) err = add_local_range(engine, &kv_config);
     if (err == ERR_NOT_FOUND && !config->create) return store_is_lost(report);
     if (err == ERR_MISMATCH) return store_is_newer(report);
+    if (err == OK) err = engine_open_runs(engine);
     if (err != OK)
         snprintf(report->detail, sizeof report->detail, "cannot open the store in %s: %s",
             config->kv_folder, err_text(err));
@@ -252,6 +253,7 @@ static enum err seal_in_replay(struct engine *engine)
 {
     if (engine->sealed.memtable != NULL) {
         bool failing = atomic_load(&engine->checkpoint.failing);
+        engine_hurry_upkeep(engine, true);
         enum err err =
             checkpoint_wait(&engine->checkpoint, failing ? 0 : CLOSE_ATTEMPTS, UINT64_MAX);
         if (err == ERR_FULL) return OK;
@@ -344,11 +346,11 @@ static void engine_free(struct engine *engine)
     layer_close(&engine->sealed);
     if (engine->spare != NULL) memtable_free(engine->spare);
     row_cache_clear(&engine->cache);
-    buffer_deinit(&engine->packed);
     if (engine->read != NULL) engine->config.kv->read_end(engine->read);
     if (engine->kv != NULL) engine->config.kv->close(engine->kv);
     damage_free(engine->damage);
     tally_deinit(&engine->stored);
+    tally_deinit(&engine->wrong_guesses);
     range_table_free(engine->table);
     free(engine->installing);
     free(engine->range_applied);
@@ -385,7 +387,6 @@ static uint32_t chunk_puts_of(size_t memory)
 static enum err open_parts(struct engine *engine, struct engine_report *report)
 {
     const struct engine_config *config = &engine->config;
-    const struct kv_ops *ops = config->kv;
     engine->range_applied = calloc(config->ranges + 1, sizeof *engine->range_applied);
     engine->key_patched = calloc(config->ranges + 1, sizeof *engine->key_patched);
     engine->damage = damage_new();
@@ -397,6 +398,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     TRY(layer_open(engine, &engine->active));
     tally_init(&engine->stored, config->ranges + 1);
     TRY(open_store(engine, report));
+    const struct kv_ops *ops = config->kv;
     TRY(ops->read_begin(engine->kv, &engine->read));
     engine->decompressor = ops->decompressor(engine->read);
     bool fresh = false;
@@ -405,14 +407,14 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
     expiry_journal_open(&engine->journal, ops, engine->read);
     engine->seal_wanted = engine->journal.is_recovered;
     ops->read_reset(engine->read);
-    for (uint32_t range = 0; range <= config->ranges; range++)
-        engine_load_counts(engine, (uint16_t)range);
-    engine_read_done(engine);
+    engine_load_runs(engine);
     report->checkpointed = engine->checkpointed;
 
     struct checkpoint_config checkpoint_config = {
         .ops = ops,
         .kv = engine->kv,
+        .runs = engine->runs,
+        .limits = &engine->run_limits,
         .clock = &config->io->clock,
         .table = engine->table,
         .journal = &engine->journal,
@@ -442,7 +444,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
 
 /* Two memtables and the row cache get what the budget leaves beside Raft entries, the WAL's buffers, the checkpoint's
  * dirty pages and the program itself. A budget too small for those is exceeded. */
-static size_t seal_bytes_of(size_t memory)
+size_t engine_seal_bytes_of(size_t memory)
 {
     enum { OTHERS_BYTES = 32 << 20, OTHERS_SHARE = 8, SMALL_BYTES = 12 << 20, LEAST = 64 << 10 };
     size_t others = OTHERS_BYTES + memory / OTHERS_SHARE;
@@ -461,7 +463,7 @@ enum err engine_open(
     struct engine *engine = calloc(1, sizeof *engine);
     if (engine == NULL) return ERR_NOMEM;
     engine->config = *config;
-    engine->seal_bytes = seal_bytes_of(config->memory);
+    engine->seal_bytes = engine_seal_bytes_of(config->memory);
     row_cache_init(&engine->cache, config->memory);
     enum err err = open_parts(engine, report);
     if (err != OK && engine->kv != NULL && engine_is_condemned(engine)) err = ERR_UNREADABLE;
@@ -485,6 +487,7 @@ static enum err drain(struct engine *engine, uint64_t until_ns)
             TRY(engine_seal(engine));
             metas = false;
         }
+        atomic_store(&engine->checkpoint.upkeep.hurry, UPKEEP_STOPS);
         TRY(checkpoint_wait(&engine->checkpoint, CLOSE_ATTEMPTS, until_ns));
         if (checkpoint_collect(&engine->checkpoint)) engine_publish(engine);
     }

@@ -173,13 +173,19 @@ bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes ke
     return probing.bytes > 0;
 }
 
+const struct kv_gate *engine_cold_gate(struct engine *engine, struct kv_gate *room)
+{
+    engine->prefetch.now_ns = engine_now_ns(engine);
+    *room = (struct kv_gate){admit, engine};
+    return engine_is_cold(engine) ? room : NULL;
+}
+
 struct bytes engine_random_stored_key(
     struct engine *engine, uint16_t range, struct bytes low, struct bytes high, struct prng *prng)
 {
     if (engine_reading(engine) != OK) return low;
-    engine->prefetch.now_ns = engine_now_ns(engine);
-    return engine->config.kv->random_key(engine->read, range, low, high, prng,
-        engine_is_cold(engine) ? &(struct kv_gate){admit, engine} : NULL);
+    return engine->config.kv->random_key(
+        engine->read, range, low, high, prng, engine_cold_gate(engine, &(struct kv_gate){0}));
 }
 
 uint64_t engine_prefetch_patches(struct engine *engine, struct bytes effects)

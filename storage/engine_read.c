@@ -7,15 +7,12 @@
 #include "base/stored.h"
 #include "storage/engine_internal.h"
 
-/* Reading the layers as one: lookups, walks, numbers of keys, and which keys have expired. The newest layer that knows
+/* Reading the layers as one: lookups, walks and numbers of keys. The newest layer that knows
  * a key decides; engine.c says what the layers are. */
 
 enum {
-    EXPIRED_VISITS = 1000, /* keys that one call of engine_expired() looks at */
-    EXPIRED_AGAIN_MS = 10000, /* until a key that was handed out is looked at again */
     READS_AHEAD = 256, /* keys whose pages are requested together */
     CHECKED_MAX = 256, /* stored bytes of a value whose checksum adds little to listing its key */
-    BYTES_PER_VISIT = 8 << 10, /* of an expired value, whose checksum is verified */
     SETTLE_NS = 2000000, /* of a turn, for finding out which keys are new */
 };
 
@@ -75,23 +72,9 @@ void engine_load_counts(struct engine *engine, uint16_t range)
 
 /* ---- reads ---- */
 
-/* what the newest layer in memory that has the key says; MISS: it is up to the store */
-static enum memtable_found find_in_memory(
-    const struct engine *engine, uint16_t range, struct bytes key, struct value *value_out)
+static enum err check_lost(const struct value *value)
 {
-    enum memtable_found found = memtable_get(engine->active.memtable, range, key, value_out);
-    if (found == MEMTABLE_MISS && engine->sealed.memtable != NULL)
-        found = memtable_get(engine->sealed.memtable, range, key, value_out);
-    return found;
-}
-
-/* Makes a memtable's value one that a read may return. `scratch` as in compression_unpack(). */
-static enum err make_plain(struct engine *engine, struct buffer *scratch, struct value *value)
-{
-    if (!value->is_compressed) return value->flags == VALUE_LOST ? ERR_CORRUPT : OK;
-    TRY(engine_reading(engine));
-    return compression_unpack(
-        engine->config.kv->compression(engine->kv), engine->decompressor, scratch, value);
+    return value->flags == VALUE_LOST ? ERR_CORRUPT : OK;
 }
 
 /* For a key with a renewal: returns whether the sealed memtable has its bytes. */
@@ -110,7 +93,7 @@ bool engine_is_renewed(
     struct value older;
     return (memtable_has_renewals(engine->active.memtable) ||
                (sealed != NULL && memtable_has_renewals(sealed))) &&
-        find_in_memory(engine, range, key, renewal_out) == MEMTABLE_VALUE &&
+        engine_find_in_memory(engine, range, key, renewal_out) == MEMTABLE_VALUE &&
         value_lacks_bytes(renewal_out) && !find_sealed_bytes(engine, range, key, &older);
 }
 
@@ -119,7 +102,7 @@ enum err engine_look_up(struct engine *engine, uint16_t range, struct bytes key,
 {
     struct value renewal = {0};
     bool is_header = unpacks == UNPACK_FOR_HEADER;
-    enum memtable_found found = find_in_memory(engine, range, key, value_out);
+    enum memtable_found found = engine_find_in_memory(engine, range, key, value_out);
     if (found == MEMTABLE_GONE) return ERR_NOT_FOUND;
     if (found == MEMTABLE_VALUE && value_lacks_bytes(value_out)) {
         if (is_header) return OK;
@@ -136,7 +119,7 @@ enum err engine_look_up(struct engine *engine, uint16_t range, struct bytes key,
     }
     engine->decompressor->unpacks = unpacks;
     enum err err = found == MEMTABLE_VALUE
-        ? make_plain(engine, NULL, value_out)
+        ? check_lost(value_out)
         : engine->config.kv->get(engine->read, range, key, value_out);
     engine->decompressor->unpacks = UNPACK_ALL;
     if (renewal.version != 0) err = value_renew(value_out, err, &renewal);
@@ -169,7 +152,7 @@ enum err engine_damaged_look(struct engine *engine, const struct damage_place *p
 {
     struct bytes key = bytes_of(place->key, place->key_size);
     struct value value;
-    enum memtable_found found = find_in_memory(engine, place->range, key, &value);
+    enum memtable_found found = engine_find_in_memory(engine, place->range, key, &value);
     if (found == MEMTABLE_VALUE && value.flags == VALUE_LOST) return ERR_CORRUPT;
     bool is_renewed = engine_is_renewed(engine, place->range, key, &value);
     TRY(engine_reading(engine));
@@ -192,7 +175,6 @@ struct engine_cursor {
     bool have[LAYERS];
     bool advance[LAYERS];
     struct memtable_entry entry[LAYERS];
-    struct buffer plain;
     enum unpack unpacks;
     uint16_t range;
     bool cleared; /* some layer in memory has cleared a bucket of the range */
@@ -369,7 +351,7 @@ static enum err next_of_layers(
         }
         *value_out = cursor->entry[source].value;
         return value_renew(
-            value_out, make_plain(cursor->engine, &cursor->plain, value_out), &entry->value);
+            value_out, check_lost(value_out), &entry->value);
     }
 }
 
@@ -389,7 +371,6 @@ enum err engine_cursor_next(
 void engine_cursor_close(struct engine_cursor *cursor)
 {
     cursor->engine->config.kv->cursor_close(cursor->store);
-    buffer_deinit(&cursor->plain);
     free(cursor);
 }
 
@@ -496,7 +477,7 @@ static bool settle(struct engine *engine, struct memtable *memtable, const struc
         if ((late && may_wait) || engine_reading(engine) != OK) return false;
         uint64_t read = may_wait ? engine_prefetch_keys(engine, entry.range, entry.key, 1) : 0;
         if (read != 0 && (may_wait = await_backlog(engine, memtable, read))) return false;
-        memtable_settle(memtable, &entry, exists_in(engine, older, &entry));
+        (void)memtable_settle(memtable, &entry, exists_in(engine, older, &entry));
     }
     return true;
 }
@@ -511,7 +492,7 @@ bool engine_is_recent(struct engine *engine, uint16_t range, struct bytes key)
 bool engine_peek(const struct engine *engine, uint16_t range, struct bytes key, uint8_t *flags_out)
 {
     struct value value;
-    enum memtable_found found = find_in_memory(engine, range, key, &value);
+    enum memtable_found found = engine_find_in_memory(engine, range, key, &value);
     *flags_out = found == MEMTABLE_VALUE ? value.flags : TYPE_STRING;
     return found != MEMTABLE_MISS;
 }
@@ -519,7 +500,7 @@ bool engine_peek(const struct engine *engine, uint16_t range, struct bytes key, 
 bool engine_has(struct engine *engine, uint16_t range, struct bytes key)
 {
     struct value value;
-    enum memtable_found found = find_in_memory(engine, range, key, &value);
+    enum memtable_found found = engine_find_in_memory(engine, range, key, &value);
     if (found != MEMTABLE_MISS) return found == MEMTABLE_VALUE;
     return engine_reading(engine) == OK &&
         engine->config.kv->has(engine->read, range, key, NULL) != ERR_NOT_FOUND;
@@ -534,7 +515,10 @@ static int64_t count_range(const struct engine *engine, uint16_t range, uint16_t
         keys += tally_get(memtable_keys(sealed), range, bucket);
         if (memtable_cleared(sealed, range, bucket)) return keys;
     }
-    return keys + tally_get(&engine->stored, range, bucket);
+    keys += tally_get(&engine->stored, range, bucket);
+    if (keys <= 0 || !engine->run_totals.is_guessed) return keys;
+    int64_t estimate = keys - tally_get(&engine->wrong_guesses, range, bucket);
+    return estimate > 0 ? estimate : 1;
 }
 
 bool engine_settle(struct engine *engine)
@@ -580,150 +564,4 @@ struct bytes engine_random_key(
     if (key.size == 0 && tally_get(&engine->stored, range, bucket) > 0)
         key = engine_random_stored_key(engine, range, low, high, prng);
     return key.size > 2 && bytes_have_prefix(key, low) ? bytes_skip(key, 2) : bytes_of(NULL, 0);
-}
-
-/* ---- expiry ---- */
-
-/* Where expired keys are found: each layer in memory has a heap of the keys it brought, the store an index. An entry
- * of a heap leaves it only when its key is seen to be gone or changed; one whose key was handed out comes again
- * later, for the deletion may come to nothing. The index is walked in order, some entries a call; the walk
- * starts over when the store got new entries, and some time after keys were handed out. */
-
-void engine_expiry_restart(struct engine *engine)
-{
-    engine->expiry.ms = 0;
-    engine->expiry_restart_ns = 0;
-}
-
-struct expired_walk {
-    struct engine *engine;
-    int64_t until;
-    uint32_t limit; /* keys still to be handed out */
-    uint32_t visits; /* entries still to be looked at */
-    void (*each)(void *ctx, uint16_t range, struct bytes key);
-    void *ctx;
-};
-
-static void hand_out_expired(struct expired_walk *walk, uint16_t range, struct bytes key)
-{
-    uint32_t counts = (uint32_t)((key.size + ENGINE_EXPIRED_KEY - 1) / ENGINE_EXPIRED_KEY);
-    walk->limit -= counts < walk->limit ? counts : walk->limit;
-    walk->each(walk->ctx, range, key);
-}
-
-static void expired_in_memory(struct expired_walk *walk, struct expiry_heap *heap)
-{
-    struct expiry_entry entry;
-    while (walk->limit > 0 && walk->visits > 0 && expiry_heap_take(heap, walk->until, &entry)) {
-        struct bytes key = bytes_of(entry.key, entry.key_size);
-        struct value value;
-        walk->visits--;
-        if (find_in_memory(walk->engine, entry.range, key, &value) != MEMTABLE_VALUE) continue;
-        if (value.expires_ms == 0 || value.expires_ms > walk->until) continue;
-        expiry_heap_put_back(heap, &entry, walk->until + EXPIRED_AGAIN_MS);
-        hand_out_expired(walk, entry.range, key);
-    }
-}
-
-static void resume_at(struct engine *engine, struct kv_expiry place)
-{
-    ASSERT(place.key.size <= sizeof engine->expiry_key);
-    place.key.at = memcpy(engine->expiry_key, place.key.at, place.key.size);
-    engine->expiry = place;
-}
-
-static void plan_restart(struct engine *engine)
-{
-    if (engine->expiry_restart_ns == 0)
-        engine->expiry_restart_ns = engine_now_ns(engine) + (uint64_t)EXPIRED_AGAIN_MS * 1000000u;
-}
-
-/* Whether the index is right about a key. An entry may be left over: who replaced a damaged value could not know what
- * entry it had. A damaged value stays, but a record that is due is still reported, since that deletes nothing. */
-static bool is_expiry_of(
-    struct expired_walk *walk, uint16_t range, struct bytes key, int64_t expires_ms)
-{
-    struct engine *engine = walk->engine;
-    const struct kv_ops *ops = engine->config.kv;
-    struct value value = {0};
-    if (stored_plain(load_u16_be(key.at)) >= NODE_BUCKETS_DUE)
-        return ops->has(engine->read, range, key, &value.expires_ms) == OK &&
-            value.expires_ms == expires_ms;
-    engine->decompressor->unpacks = UNPACK_NONE;
-    enum err err = ops->get(engine->read, range, key, &value);
-    engine->decompressor->unpacks = UNPACK_ALL;
-    if (err == ERR_CORRUPT) damage_note(engine->damage, range, key);
-    size_t visits = value.bytes.size / BYTES_PER_VISIT;
-    walk->visits -= visits < walk->visits ? (uint32_t)visits : walk->visits;
-    return err == OK && value.expires_ms == expires_ms;
-}
-
-/* From the first key that is not in memory on, the walk only starts disk reads. The next call resumes at that key. */
-static bool expired_in_store(void *ctx, uint16_t range, struct bytes key, int64_t expires_ms)
-{
-    struct expired_walk *walk = ctx;
-    struct engine *engine = walk->engine;
-    if (walk->limit == 0 || walk->visits == 0) {
-        if (engine->expiry_read == 0) resume_at(engine, (struct kv_expiry){expires_ms, range, key});
-        return false;
-    }
-    walk->visits--;
-    struct value value;
-    if (range > engine->config.ranges || key.size < 2) return true; /* the index has no checksums */
-    if (find_in_memory(engine, range, key, &value) != MEMTABLE_MISS) return true;
-    if (engine->config.leads != NULL && !engine->config.leads(engine->config.ctx, range)) {
-        plan_restart(engine);
-        return true;
-    }
-    uint64_t read = engine_prefetch_walk(engine, range, key, 1);
-    if (read != 0 && engine->expiry_read == 0) {
-        resume_at(engine, (struct kv_expiry){expires_ms, range, key});
-        walk->visits = READS_AHEAD;
-    }
-    if (read > engine->expiry_read) engine->expiry_read = read;
-    if (engine->expiry_read != 0) return true;
-    if (!is_expiry_of(walk, range, key, expires_ms)) return true;
-    plan_restart(engine);
-    hand_out_expired(walk, range, key);
-    return true;
-}
-
-/* A walk that has reached the present needs a new page too seldom to look for one. */
-static uint64_t prefetch_index(struct engine *engine, struct kv_expiry from)
-{
-    uint8_t at[KV_KEY_HEAD];
-    if (from.key.size == 0) return 0;
-    return engine_prefetch_walk(
-        engine, KV_EXPIRY_INDEX, expiry_index_place(at, from), EXPIRED_VISITS + READS_AHEAD);
-}
-
-bool engine_expired(struct engine *engine, int64_t until, uint32_t limit,
-    void (*each)(void *ctx, uint16_t range, struct bytes key), void *ctx)
-{
-    struct expired_walk walk = {.engine = engine,
-        .until = until,
-        .limit = limit,
-        .visits = EXPIRED_VISITS,
-        .each = each,
-        .ctx = ctx};
-    expired_in_memory(&walk, &engine->active.expiry);
-    expired_in_memory(&walk, &engine->sealed.expiry);
-    if (walk.limit == 0 || walk.visits == 0) return true;
-    if (engine_reading(engine) != OK) return false;
-    /* a walk that started over midway would spend its time on the keys that it has just removed */
-    bool has_ended = engine->expiry.key.size == 0;
-    if (has_ended && engine->expiry_restart_ns != 0 &&
-        engine_now_ns(engine) >= engine->expiry_restart_ns)
-        engine_expiry_restart(engine);
-    struct kv_expiry from = engine->expiry;
-    if (!engine_has_read(engine, engine->expiry_read)) return true;
-    engine->expiry_read = prefetch_index(engine, from);
-    if (engine->expiry_read != 0) return true;
-    engine->expiry = (struct kv_expiry){.ms = until + 1};
-    enum err err = engine->config.kv->expired(engine->read, from, until, expired_in_store, &walk);
-    /* the store itself says once that pages are unreadable */
-    if (err != OK && err != ERR_UNREADABLE)
-        log_warn("cannot read the expiry index; stop the node and run `duramen verify`", "error=%s",
-            err_name(err));
-    return err == OK && engine->expiry.ms <= until;
 }

@@ -10,7 +10,7 @@
 
 /* The bottom level: an ordered store of checkpointed state, with one writer at a time and snapshot
  * readers. Two implementations: kv_lmdb*.c (the only files that see lmdb.h) and, in the
- * simulator, sim_kv. One contract suite runs on both.
+ * simulator, sim_kv. One contract suite runs on both. kv_runs.h puts sorted runs in front of either.
  *
  * A range is a named database of its own (so it can be dropped and appended to by itself), keyed
  * by u16 bucket big-endian + user key; the stored form of a value is kv_value_*'s, below. How
@@ -28,6 +28,12 @@ struct decompressor;
 struct kv;
 struct kv_read; /* a read transaction: one consistent snapshot */
 struct kv_write; /* the write transaction */
+
+/* The first member of the three structs above. It belongs to kv_runs.c. */
+struct kv_front {
+    struct runs *runs;
+    struct run_set *set;
+};
 
 struct kv_config {
     /* Created if absent and `create`; its parent must exist. One open at a time: else ERR_BUSY. */
@@ -83,6 +89,7 @@ struct kv_page {
 };
 enum {
     KV_PAGE_SIZE = 4096, /* of a branch or a leaf */
+    KV_BLOCK_FRONT = 16,
     KV_PAGE_OVERRUN = 72 << 10, /* a search may read so far behind a damaged leaf */
 };
 
@@ -207,6 +214,17 @@ struct kv_ops {
     enum err (*has_marker)(
         struct kv_read *read, uint16_t range, struct bytes key, struct bytes owner);
 
+    /* Blocks are numbered byte strings without a checksum, which hold the sorted runs. A block is contiguous in the
+     * file, and begins KV_BLOCK_FRONT bytes into a page unless it is small. block_get() reads none of its bytes. */
+    enum err (*block_get)(struct kv_read *read, uint64_t number, struct bytes *block_out);
+    /* Raises *number to that of the first block from there on. ERR_NOT_FOUND: there is none. */
+    enum err (*block_seek)(struct kv_read *read, uint64_t *number);
+    /* Shows the gate a part of a block. Returns where that part may be read, or NULL. */
+    const uint8_t *(*block_admit)(
+        struct kv_read *read, struct bytes part, enum kv_page_kind kind, const struct kv_gate *gate);
+    /* Reports a damaged block. With `condemns` the store takes no more writes. NULL: nobody listens. */
+    void (*block_damaged)(struct kv *kv, bool condemns);
+
     /* One write transaction at a time: write_begin() waits until the one of another thread has ended. A
      * transaction belongs to one thread from begin to commit or abort. A key beyond the last of its range is
      * appended, so sorted loads leave full pages. Commit is fully synced; after any error the transaction is gone
@@ -234,6 +252,12 @@ struct kv_ops {
     /* Removes all buckets of a range: at once if none of its keys expires or is long, else up to `limit`
      * keys; then up to as many markers; *done_out: nothing is left. */
     enum err (*range_reset)(struct kv_write *write, uint16_t range, uint32_t limit, bool *done_out);
+    /* Call before the transaction changes the keys from `first` to `last`, in order. Their leaves are then rewritten
+     * full and side by side, unless they have more than `most` bytes. NULL: the store has no leaves. */
+    enum err (*repack)(
+        struct kv_write *write, uint16_t range, struct bytes first, struct bytes last, size_t most);
+    enum err (*block_put)(struct kv_write *write, uint64_t number, struct bytes block);
+    enum err (*block_del)(struct kv_write *write, uint64_t number); /* absent is OK */
     enum err (*meta_put)(struct kv_write *write, const char *name, struct bytes value);
     enum err (*meta_del)(struct kv_write *write, const char *name); /* absent is OK */
     enum err (*commit)(struct kv_write *write);
@@ -281,7 +305,7 @@ static inline void kv_add_count(void *sum, uint16_t bucket, uint64_t count)
 
 /* The stored form of a value (docs/formats/store.md):
  *   u32 crc32c over (u16 range, key, everything after this field) | u8 flags | u8 options |
- *   u48 version | [i64 expires_ms, if bit 0 of options] | bytes, compressed if bit 1
+ *   u48 version | [i64 expires_ms, if bit 0 of options] | bytes, compressed if bit 1; bit 2 is value.is_unindexed
  * Shared by kv implementations, so that both check the same thing. Versions are below 2^48.
  * kv_value_encode() writes kv_value_size() bytes to `at`. */
 size_t kv_value_size(const struct value *value);
@@ -294,8 +318,10 @@ enum err kv_value_renew(
     struct value *value, const struct value *old, struct buffer *room) MUST_CHECK;
 /* Returns the header, unchecked. False: the value is not to be skimmed, and needs kv_value_decode(). */
 bool kv_value_skim(const struct kv_skim *skim, struct bytes stored, struct value *value_out);
-/* Only the expiry, unchecked: for finding the index entry of a value that is overwritten. */
+/* Only the expiry, unchecked. */
 int64_t kv_value_expires(struct bytes stored);
+/* The same if the expiry index has an entry for the value, else 0. */
+int64_t kv_value_indexed(struct bytes stored);
 /* Only the version, unchecked; 0 if there is none. */
 uint64_t kv_value_version(struct bytes stored);
 /* The number that one key adds to the sum of its range (kv_ops.sum). Of a long key only the head counts. */

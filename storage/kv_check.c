@@ -9,11 +9,14 @@
 #include "storage/expiry_journal.h"
 #include "storage/marker.h"
 #include "storage/marking.h"
+#include "storage/runs/kv_runs.h"
 
 /* The sum of a range shows that an entry is missing, old or there twice; it does not show that a search
  * would miss one because a branch page leads to the wrong leaf. So the first and the last key of each leaf are
  * searched for as well: all keys between them are found on
- * the same way. A new leaf is recognised by the page that the borrowed key is in. */
+ * the same way. A new leaf is recognised by the page that the borrowed key is in.
+ *
+ * A range with runs is walked twice: its tree alone for the sum and the counts, and then with the runs for the values. */
 
 enum {
     PROGRESS_STEP = 4096,
@@ -25,12 +28,16 @@ enum {
 
 struct walk {
     struct kv_check *check;
+    const struct kv_ops *ops;
+    bool checks_tree, checks_values; /* in this walk of the range */
+    bool has_guesses; /* the counts may be too high */
     uint64_t counted; /* keys of the range by its walk */
     uint64_t counted_bucket; /* and of `bucket`, the one the walk is in */
     uint16_t bucket;
     uint16_t range;
     uint64_t expiring; /* values with an expiry, and entries of the index that fit one */
     uint64_t indexed;
+    uint64_t steps;
     size_t bytes; /* read since the last progress */
     bool has_markers; /* all of them, and they are to be checked */
     bool stopped;
@@ -69,7 +76,7 @@ static void search(struct walk *walk, uint16_t range, struct bytes key)
 {
     struct kv_check *check = walk->check;
     char shown[SHOWN_SIZE];
-    if (check->ops->has(check->read, range, key, NULL) != OK)
+    if (walk->ops->has(check->read, range, key, NULL) != OK)
         found(check, true, "range %u, %s: the key is there but a search does not find it", range,
             show_key(key, shown));
 }
@@ -80,9 +87,14 @@ static void check_marker(struct walk *walk, struct bytes key, const struct value
     struct kv_check *check = walk->check;
     char shown[SHOWN_SIZE];
     if (walk->has_markers && marker_is_needed(key, value->flags) &&
-        check->ops->has_marker(check->read, walk->range, key, marker_owner(key, value)) != OK)
+        walk->ops->has_marker(check->read, walk->range, key, marker_owner(key, value)) != OK)
         found(check, false, "range %u, %s: the index of large values lacks it", walk->range,
             show_key(key, shown));
+}
+
+static bool count_fits(const struct walk *walk, uint64_t stored, uint64_t counted)
+{
+    return stored >= counted && (walk->has_guesses || stored == counted);
 }
 
 static void check_count(struct walk *walk)
@@ -90,8 +102,8 @@ static void check_count(struct walk *walk)
     struct kv_check *check = walk->check;
     uint64_t count = 0;
     if (walk->counted_bucket == 0) return;
-    enum err err = check->ops->count(check->read, walk->range, walk->bucket, &count);
-    if (err == OK && count == walk->counted_bucket) return;
+    enum err err = walk->ops->count(check->read, walk->range, walk->bucket, &count);
+    if (err == OK && count_fits(walk, count, walk->counted_bucket)) return;
     found(check, true, "range %u, bucket %u has %" PRIu64 " keys, but its count says %" PRIu64,
         walk->range, walk->bucket, walk->counted_bucket, count);
 }
@@ -101,8 +113,8 @@ static void check_counts(struct walk *walk)
 {
     struct kv_check *check = walk->check;
     uint64_t total = 0;
-    enum err err = check->ops->counts(check->read, walk->range, kv_add_count, &total);
-    if (err == OK && total == walk->counted) return;
+    enum err err = walk->ops->counts(check->read, walk->range, kv_add_count, &total);
+    if (err == OK && count_fits(walk, total, walk->counted)) return;
     found(check, true, "range %u has %" PRIu64 " keys, but its counts say %" PRIu64, walk->range,
         walk->counted, total);
 }
@@ -124,8 +136,8 @@ static void check_sum(struct walk *walk, uint64_t sum)
 {
     struct kv_check *check = walk->check;
     uint64_t expected = 0;
-    if (check->ops->sum == NULL) return;
-    enum err err = check->ops->sum(check->read, walk->range, &expected);
+    if (walk->ops->sum == NULL || !walk->checks_tree) return;
+    enum err err = walk->ops->sum(check->read, walk->range, &expected);
     if (err != OK)
         found(check, true, "range %u: its checksum cannot be read: %s", walk->range, err_text(err));
     else if (expected != sum)
@@ -133,6 +145,26 @@ static void check_sum(struct walk *walk, uint64_t sum)
             "range %u: its entries do not add up to what was written: keys are missing, old or "
             "changed",
             walk->range);
+}
+
+/* `value` is NULL if it is damaged. */
+static void check_value(struct walk *walk, struct bytes key, const struct value *value)
+{
+    struct kv_check *check = walk->check;
+    char shown[SHOWN_SIZE];
+    uint16_t range = walk->range;
+    if (value != NULL) {
+        walk->expiring += walk->checks_tree && value->expires_ms != 0 && !value->is_unindexed;
+        check_marker(walk, key, value);
+        if (check->visit != NULL && walk->checks_values) check->visit(check->ctx, range, key, value);
+        if (check->versions != NULL && value->version > check->versions[range])
+            check->versions[range] = value->version;
+    } else if (walk->checks_values) {
+        check->unreadable++;
+        if (check->unreadable_value != NULL) check->unreadable_value(check->ctx, range, key);
+        found(check, false, "range %u, %s: the value fails its checksum", range, show_key(key, shown));
+    }
+    check->values += walk->checks_values;
 }
 
 static void walk_range(struct walk *walk, uint16_t range)
@@ -147,14 +179,14 @@ static void walk_range(struct walk *walk, uint16_t range)
     walk->range = range;
     walk->bucket = 0;
     walk->counted = walk->counted_bucket = 0;
-    if (check->ops->cursor_open(check->read, range, &cursor) != OK) {
+    if (walk->ops->cursor_open(check->read, range, &cursor) != OK) {
         found(check, true, "range %u cannot be read", range);
         return;
     }
-    check->ops->cursor_skim(cursor, (struct kv_skim){.size = check->value_max});
+    walk->ops->cursor_skim(cursor, (struct kv_skim){.size = check->value_max});
     struct bytes key = {0};
     struct value value = {0};
-    enum err err = check->ops->cursor_seek(cursor, bytes_of(NULL, 0), &key, &value);
+    enum err err = walk->ops->cursor_seek(cursor, bytes_of(NULL, 0), &key, &value);
     while (err == OK || err == ERR_CORRUPT) {
         /* A key that did not move on comes from pages in a circle or in disorder. */
         bool moved = key.size >= 2 && key.size <= sizeof last &&
@@ -168,26 +200,15 @@ static void walk_range(struct walk *walk, uint16_t range)
         memcpy(last, key.at, key.size);
         last_size = key.size;
         sum += kv_entry_sum(key, value.version);
-        if (err == ERR_CORRUPT) {
-            check->unreadable++;
-            if (check->unreadable_value != NULL) check->unreadable_value(check->ctx, range, key);
-            found(check, false, "range %u, %s: the value fails its checksum", range,
-                show_key(key, shown));
-        } else {
-            if (value.expires_ms != 0) walk->expiring++;
-            check_marker(walk, key, &value);
-            if (check->visit != NULL) check->visit(check->ctx, range, key, &value);
-            if (check->versions != NULL && value.version > check->versions[range])
-                check->versions[range] = value.version;
-        }
+        check_value(walk, key, err == OK ? &value : NULL);
         count_key(walk, key);
         walk->bytes += value.bytes.size;
-        if (++check->values % PROGRESS_STEP == 0 || walk->bytes >= PROGRESS_BYTES)
+        if (++walk->steps % PROGRESS_STEP == 0 || walk->bytes >= PROGRESS_BYTES)
             go_on(walk, range);
         if (walk->stopped) break;
-        err = check->ops->cursor_next(cursor, &key, &value);
+        err = walk->ops->cursor_next(cursor, &key, &value);
     }
-    check->ops->cursor_close(cursor);
+    walk->ops->cursor_close(cursor);
     if (walk->stopped) return;
     if (err != ERR_NOT_FOUND) {
         found(check, true,
@@ -200,7 +221,42 @@ static void walk_range(struct walk *walk, uint16_t range)
     check_count(walk);
     check_counts(walk);
     check_sum(walk, sum);
-    if (check->visited != NULL) check->visited(check->ctx, range);
+    if (check->visited != NULL && walk->checks_values) check->visited(check->ctx, range);
+}
+
+static void check_lists(struct walk *walk, const struct run_stack *stack)
+{
+    struct run_source source = runs_source(walk->check->read);
+    for (size_t i = 0; i < stack->lists.count; i++) {
+        struct run_cursor cursor;
+        enum err err = run_resume(&source, stack->lists.at[i], (struct run_position){0}, &cursor);
+        while (err == OK)
+            err = run_next(&source, &cursor);
+        if (err != ERR_NOT_FOUND)
+            found(walk->check, false, "range %u, bucket %u: a list of expiries cannot be read",
+                stack->range, stack->bucket);
+        go_on(walk, stack->range);
+    }
+}
+
+static void check_range(struct walk *walk, uint16_t range, const struct kv_ops *tree)
+{
+    struct kv_check *check = walk->check;
+    const struct run_set *set = runs_of(check->read);
+    size_t first = run_set_place(set, range, 0), end = run_set_place(set, range + 1U, 0);
+    walk->ops = tree;
+    walk->checks_tree = true;
+    walk->checks_values = first == end;
+    walk->has_guesses = false;
+    walk_range(walk, range);
+    if (first == end || walk->stopped) return;
+    walk->ops = check->ops;
+    walk->checks_tree = false;
+    walk->checks_values = true;
+    walk->has_guesses = runs_guesses(check->read, range) > 0;
+    walk_range(walk, range);
+    for (size_t i = first; i < end && check->expiry && !walk->stopped; i++)
+        check_lists(walk, &set->stacks.at[i]);
 }
 
 static bool check_expiry(void *ctx, uint16_t range, struct bytes key, int64_t expires_ms)
@@ -211,8 +267,8 @@ static bool check_expiry(void *ctx, uint16_t range, struct bytes key, int64_t ex
     struct value value;
     enum err err = range > check->ranges || key.size < 2 || key.size > KEY_MAX
         ? ERR_NOT_FOUND
-        : check->ops->get(check->read, range, key, &value);
-    if (err == OK && value.expires_ms == expires_ms)
+        : walk->ops->get(check->read, range, key, &value);
+    if (err == OK && value.expires_ms == expires_ms && !value.is_unindexed)
         walk->indexed++;
     else if (err != ERR_CORRUPT) /* a damaged value is reported by its range */
         found(check, false, "the expiry index names range %u, %s, which does not expire then",
@@ -224,7 +280,7 @@ static bool check_expiry(void *ctx, uint16_t range, struct bytes key, int64_t ex
 static void walk_expiry(struct walk *walk)
 {
     struct kv_check *check = walk->check;
-    if (check->ops->expired(check->read, (struct kv_expiry){0}, INT64_MAX, check_expiry, walk) !=
+    if (walk->ops->expired(check->read, (struct kv_expiry){0}, INT64_MAX, check_expiry, walk) !=
         OK)
         found(check, false, "the expiry index cannot be read to its end");
     if (walk->indexed != walk->expiring)
@@ -236,6 +292,7 @@ static void walk_expiry(struct walk *walk)
 enum err kv_check(struct kv_check *check)
 {
     struct walk walk = {.check = check};
+    const struct kv_ops *tree = runs_of(check->read) != NULL ? runs_source(check->read).ops : check->ops;
     uint32_t dictionaries = compression_damage(check->ops->compression(check->kv));
     if (dictionaries > 0)
         found(check, false,
@@ -247,8 +304,9 @@ enum err kv_check(struct kv_check *check)
     decompressor->unpacks = check->visit == NULL && !walk.has_markers ? UNPACK_NONE : UNPACK_ALL;
     for (uint32_t range = 0; range <= check->ranges && !walk.stopped; range++) {
         go_on(&walk, range);
-        if (!walk.stopped) walk_range(&walk, (uint16_t)range);
+        if (!walk.stopped) check_range(&walk, (uint16_t)range, tree);
     }
+    walk.ops = tree;
     decompressor->unpacks = UNPACK_NONE;
     /* after a crash in a checkpoint, the index is exact only once a node has applied its journal */
     if (!walk.stopped && check->expiry && !expiry_journal_exists(check->ops, check->read))

@@ -172,7 +172,7 @@ bool lmdb_map_grow(struct kv *kv)
 /* ---- what may meet a damaged page */
 
 static const char *const other_names[OTHERS] = {
-    "meta", "expiry", "counts", "pieces", "markers", "main", "free"};
+    "meta", "expiry", "counts", "pieces", "markers", "blocks", "main", "free"};
 
 void lmdb_database_name(const struct kv *kv, uint32_t database, char name[16])
 {
@@ -846,6 +846,15 @@ static int database_in(MDB_txn *txn, const char *name, unsigned create, MDB_dbi 
     return code == MDB_SUCCESS ? mdb_set_compare(txn, *handle_out, compare_keys) : code;
 }
 
+/* For a database that older versions did not have. */
+static int newer_database_in(
+    MDB_txn *txn, enum other other, unsigned create, MDB_dbi *handle_out, bool *exists_out)
+{
+    int code = database_in(txn, other_names[other], create, handle_out);
+    *exists_out = code == MDB_SUCCESS;
+    return code == MDB_NOTFOUND ? MDB_SUCCESS : code;
+}
+
 static int databases_in(struct kv *kv, MDB_txn *txn, unsigned create, bool *lacks_last_out)
 {
     struct fault_guard guard;
@@ -862,16 +871,12 @@ static int databases_in(struct kv *kv, MDB_txn *txn, unsigned create, bool *lack
         code = database_in(txn, name, create, &kv->ranges[range]);
         *lacks_last_out = code == MDB_NOTFOUND && range > 0 && range + 1 == kv->range_count;
     }
-    if (code == MDB_SUCCESS) {
-        code = database_in(txn, other_names[OTHER_PIECES], create, &kv->pieces);
-        kv->has_pieces = code == MDB_SUCCESS;
-        if (code == MDB_NOTFOUND) code = MDB_SUCCESS;
-    }
-    if (code == MDB_SUCCESS) {
-        code = database_in(txn, other_names[OTHER_MARKERS], create, &kv->markers);
-        kv->has_markers = code == MDB_SUCCESS;
-        if (code == MDB_NOTFOUND) code = MDB_SUCCESS;
-    }
+    if (code == MDB_SUCCESS)
+        code = newer_database_in(txn, OTHER_PIECES, create, &kv->pieces, &kv->has_pieces);
+    if (code == MDB_SUCCESS)
+        code = newer_database_in(txn, OTHER_MARKERS, create, &kv->markers, &kv->has_markers);
+    if (code == MDB_SUCCESS)
+        code = newer_database_in(txn, OTHER_BLOCKS, create, &kv->blocks, &kv->has_blocks);
     fault_guard_end(&guard);
     return code;
 }
@@ -892,7 +897,7 @@ static int database_add(struct kv *kv, uint32_t database)
 
 /* They are made in one transaction, so a file has all of them or none: one that misses some is not ours, or damaged,
  * and is not filled up with empty ones. But for the last one, if the caller says that it may be missing,
- * and those of pieces and markers, which older versions did not have. */
+ * and those of pieces, markers and blocks, which older versions did not have. */
 static enum err databases_open(struct kv *kv, bool grows)
 {
     MDB_txn *txn;
@@ -916,9 +921,10 @@ static enum err databases_open(struct kv *kv, bool grows)
         if (code != MDB_NOTFOUND) return lmdb_err(code);
         return fresh ? ERR_NOT_FOUND : lacks_last ? ERR_GAP : ERR_CORRUPT;
     }
-    if (!(kv->has_pieces && kv->has_markers) && !kv->read_only) {
+    if (!(kv->has_pieces && kv->has_markers && kv->has_blocks) && !kv->read_only) {
         mdb_txn_abort(txn);
-        code = database_add(kv, kv->range_count + (kv->has_pieces ? OTHER_MARKERS : OTHER_PIECES));
+        enum other missing = !kv->has_pieces ? OTHER_PIECES : !kv->has_markers ? OTHER_MARKERS : OTHER_BLOCKS;
+        code = database_add(kv, kv->range_count + missing);
         return code == MDB_SUCCESS ? databases_open(kv, false) : lmdb_err(code);
     }
     /* in a read transaction too this is what keeps the handles */
@@ -1070,6 +1076,10 @@ const struct kv_ops kv_lmdb = {
     .cursor_check = lmdb_cursor_check,
     .behind = lmdb_behind,
     .expired = lmdb_expired,
+    .block_get = lmdb_block_get,
+    .block_seek = lmdb_block_seek,
+    .block_admit = lmdb_block_admit,
+    .block_damaged = lmdb_block_damaged,
     .write_begin = lmdb_write_begin,
     .put = lmdb_put,
     .put_packed = lmdb_put_packed,
@@ -1080,6 +1090,9 @@ const struct kv_ops kv_lmdb = {
     .change_expiry = lmdb_change_expiry,
     .clear = lmdb_clear,
     .range_reset = lmdb_range_reset,
+    .repack = lmdb_repack,
+    .block_put = lmdb_block_put,
+    .block_del = lmdb_block_del,
     .meta_put = lmdb_meta_put,
     .meta_del = lmdb_meta_del,
     .commit = lmdb_commit,

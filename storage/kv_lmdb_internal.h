@@ -43,6 +43,7 @@ enum other {
     OTHER_COUNTS,
     OTHER_PIECES,
     OTHER_MARKERS,
+    OTHER_BLOCKS,
     OTHER_MAIN,
     OTHER_FREE,
     OTHERS
@@ -70,17 +71,17 @@ struct count_change {
     int64_t by;
 };
 
-/* The last entries of a leaf, which a write transaction has taken out while it inserts many keys before them. */
+/* Entries that a write transaction has taken out, so that it adds keys only at the end of a leaf. */
 struct lifted {
     const uint8_t *leaf; /* of the last inserts, as the transaction found it */
     uint32_t inserts;
     uint16_t range;
-    size_t next, end;
-    uint8_t entries[KV_PAGE_SIZE]; /* u16 size of the name | u16 of the value | name | value */
+    struct buffer entries; /* u16 size of the name | u32 of the value | name | value */
 };
 
 /* A thread's, kept for its next transaction. */
 struct kv_write {
+    struct kv_front front;
     struct kv *kv;
     bool owned;
     pthread_t owner;
@@ -100,6 +101,7 @@ struct kv_write {
 };
 
 struct kv {
+    struct kv_front front;
     MDB_env *env;
     MDB_dbi meta;
     MDB_dbi expiry;
@@ -108,6 +110,8 @@ struct kv {
     bool has_pieces; /* else it is read only, and of a version without long keys */
     MDB_dbi markers;
     bool has_markers; /* likewise */
+    MDB_dbi blocks;
+    bool has_blocks; /* likewise */
     MDB_dbi main; /* LMDB's own: a record for each of the others */
     MDB_dbi *ranges;
     struct lmdb_pages pages; /* for the write transaction */
@@ -148,6 +152,7 @@ struct lmdb_root {
 };
 
 struct kv_read {
+    struct kv_front front;
     struct kv *kv;
     MDB_txn *txn;
     MDB_txn *
@@ -313,7 +318,24 @@ int lmdb_markers_sweep(
 enum err lmdb_has_marker(
     struct kv_read *read, uint16_t range, struct bytes key, struct bytes owner);
 
+/* kv_ops of the same names, in kv_lmdb_blocks.c */
+enum err lmdb_block_get(struct kv_read *read, uint64_t number, struct bytes *block_out);
+enum err lmdb_block_seek(struct kv_read *read, uint64_t *number);
+const uint8_t *lmdb_block_admit(
+    struct kv_read *read, struct bytes part, enum kv_page_kind kind, const struct kv_gate *gate);
+void lmdb_block_damaged(struct kv *kv, bool condemns);
+/* There, within a guarded section: stores a block, or with NULL deletes it. */
+int lmdb_block_change(struct kv_write *write, uint64_t number, const struct bytes *block);
+/* In kv_lmdb_walk.c: makes read->pages known. False: the main database cannot be read. */
+bool lmdb_find_map(struct kv_read *read);
+/* In kv_lmdb_write.c: the store takes no more writes, nor does the next process that opens it. */
+void lmdb_condemn(struct kv *kv);
+
 /* kv_ops of the same names, in kv_lmdb_write.c */
+enum err lmdb_repack(
+    struct kv_write *write, uint16_t range, struct bytes first, struct bytes last, size_t most);
+enum err lmdb_block_put(struct kv_write *write, uint64_t number, struct bytes block);
+enum err lmdb_block_del(struct kv_write *write, uint64_t number);
 enum err lmdb_write_begin(struct kv *kv, struct kv_write **write_out);
 enum err lmdb_put(
     struct kv_write *write, uint16_t range, struct bytes key, const struct value *value);

@@ -37,6 +37,17 @@ static int tree_of(MDB_txn *txn, const struct kv *kv, uint32_t tree, struct lmdb
     return MDB_SUCCESS;
 }
 
+bool lmdb_find_map(struct kv_read *read)
+{
+    struct lmdb_tree tree;
+    struct fault_guard guard;
+    if (read->pages.map != NULL) return true;
+    if (FAULT_CAUGHT(&guard)) return false;
+    (void)tree_of(read->txn, read->kv, 0, &read->pages, &tree);
+    fault_guard_end(&guard);
+    return read->pages.map != NULL;
+}
+
 int lmdb_walk_behind(MDB_txn *txn, const struct kv *kv, uint16_t range, struct bytes key,
     uint8_t at[KEY_SIZE_MAX_STORED], size_t *size_out)
 {

@@ -31,7 +31,7 @@ static void write_forget(struct kv_write *write)
     write->expiry = write->pieces = NULL;
     write->deferred = NULL;
     write->lifted.leaf = NULL;
-    write->lifted.next = write->lifted.end = 0;
+    buffer_reset(&write->lifted.entries, KV_PAGE_SIZE);
     write->txn = NULL;
 }
 
@@ -43,8 +43,7 @@ void lmdb_abort(struct kv_write *write)
     pthread_mutex_unlock(&write->kv->writer);
 }
 
-/* A write met damage: the store cannot go on, nor can the next process that opens it. */
-static void condemn(struct kv *kv)
+void lmdb_condemn(struct kv *kv)
 {
     static const char sentence[] = "a damaged page of " FAULT_FILE " was met by a write\n";
     if (atomic_exchange(&kv->condemned, true)) return;
@@ -65,7 +64,7 @@ _Noreturn static void write_lost(struct kv *kv)
 {
     enum { EXIT_DAMAGED = 3 };
     char sentence[4400];
-    condemn(kv);
+    lmdb_condemn(kv);
     int size = snprintf(sentence, sizeof sentence,
         "duramen: %s/" FAULT_FILE ": a damaged page was found during a write; run duramen verify\n",
         kv->folder);
@@ -138,7 +137,7 @@ static enum err write_fail(struct kv_write *write, int code, bool committing)
     if (code == EIO && lmdb_lacks_blocks(kv)) err = ERR_FULL;
     if (!committing) mdb_txn_abort(write->txn);
     write_forget(write);
-    if (err == ERR_UNREADABLE) condemn(kv);
+    if (err == ERR_UNREADABLE) lmdb_condemn(kv);
     if (err == ERR_FULL && (code == MDB_MAP_FULL ? lmdb_map_grow(kv) : lmdb_lend(kv)))
         err = ERR_AGAIN;
     pthread_mutex_unlock(&kv->writer);
@@ -397,22 +396,63 @@ static int expiry_move(struct kv_write *write, uint16_t range, struct bytes key,
  * LMDB splits a leaf in the middle, unless the new key is its last. So keys that arrive in order would leave leaves
  * half empty whenever some other key follows them, such as one of another bucket. */
 
-enum { LIFT_AFTER = 8, LIFTED_FRONT = 4 };
+enum { LIFT_AFTER = 8, LIFTED_FRONT = 6 };
 
 /* Puts back the lifted entries up to `name`, or with NULL all. No other change may see the range without them. */
 static int put_back(struct kv_write *write, const struct bytes *name)
 {
     struct lifted *lifted = &write->lifted;
     int code = MDB_SUCCESS;
-    while (code == MDB_SUCCESS && lifted->next < lifted->end) {
-        uint8_t *at = lifted->entries + lifted->next;
+    while (code == MDB_SUCCESS && buffer_view(&lifted->entries).size > 0) {
+        uint8_t *at = lifted->entries.at + lifted->entries.head;
         MDB_val key = {load_u16(at), at + LIFTED_FRONT};
-        MDB_val stored = {load_u16(at + 2), at + LIFTED_FRONT + key.mv_size};
+        MDB_val stored = {load_u32(at + 2), at + LIFTED_FRONT + key.mv_size};
         if (name != NULL && bytes_compare(bytes_of_val(key), *name) > 0) break;
-        lifted->next += LIFTED_FRONT + key.mv_size + stored.mv_size;
+        size_t size = LIFTED_FRONT + key.mv_size + stored.mv_size;
+        fault_steps_anew();
         code = mdb_cursor_put(write->ranges[lifted->range]->cursor, &key, &stored, MDB_NOOVERWRITE);
+        buffer_consume(&lifted->entries, size);
     }
     return code;
+}
+
+static bool is_below(MDB_val key, struct bytes high)
+{
+    return high.size == 0 || bytes_compare(bytes_of_val(key), high) < 0;
+}
+
+/* Lifts the entries before `high`, as far as they fit into `most` bytes. The range's cursor has just moved to the first
+ * one, with the result `code`. Damage nearby only leaves entries in place. */
+static int lift(struct kv_write *write, uint16_t range, int code, MDB_val key, MDB_val stored,
+    struct bytes high, size_t most)
+{
+    struct range_write *state = write->ranges[range];
+    struct buffer *entries = &write->lifted.entries;
+    struct lmdb_tree tree = state->tree;
+    ASSERT(buffer_view(entries).size == 0);
+    write->lifted.range = range;
+    for (; code == MDB_SUCCESS && is_below(key, high);
+        code = cursor_next(state->cursor, &key, &stored)) {
+        size_t size = LIFTED_FRONT + key.mv_size + stored.mv_size;
+        uint8_t *at = buffer_view(entries).size + size <= most ? buffer_reserve(entries, size) : NULL;
+        if (at == NULL || look_before(write, range, &tree, bytes_of_val(key), true) != MDB_SUCCESS)
+            break;
+        store_u16(at, (uint16_t)key.mv_size);
+        store_u32(at + 2, (uint32_t)stored.mv_size);
+        memcpy(
+            mempcpy(at + LIFTED_FRONT, key.mv_data, key.mv_size), stored.mv_data, stored.mv_size);
+        buffer_wrote(entries, size);
+        code = mdb_cursor_del(state->cursor, 0);
+        if (code != MDB_SUCCESS) return code;
+    }
+    return code == MDB_NOTFOUND ? MDB_SUCCESS : code;
+}
+
+/* A cursor that passes the entries before `high` ends on the leaf that begins there. */
+static bool is_next_leaf_sound(struct kv_write *write, uint16_t range, struct bytes high)
+{
+    struct lmdb_tree tree = write->ranges[range]->tree;
+    return high.size == 0 || look_before(write, range, &tree, high, false) == MDB_SUCCESS;
 }
 
 /* Call after an insert, with the range's cursor on it. */
@@ -422,30 +462,36 @@ static int lift_rest_of_leaf(struct kv_write *write, uint16_t range)
     struct lifted *lifted = &write->lifted;
     lifted->inserts = lifted->leaf == state->tree.leaf ? lifted->inserts + 1 : 1;
     lifted->leaf = state->tree.leaf;
-    if (lifted->inserts != LIFT_AFTER || lifted->next < lifted->end) return MDB_SUCCESS;
-    lifted->range = range;
-    lifted->next = lifted->end = 0;
-    struct lmdb_tree tree = state->tree;
-    struct bytes high = tree.high;
-    /* the cursor ends on the next leaf; damage there or nearby only leaves the entries in place */
-    if (high.size > 0 && look_before(write, range, &tree, high, false) != MDB_SUCCESS)
+    if (lifted->inserts != LIFT_AFTER || buffer_view(&lifted->entries).size > 0 ||
+        !is_next_leaf_sound(write, range, state->tree.high))
         return MDB_SUCCESS;
-    MDB_val key, stored;
-    int code;
-    while ((code = cursor_next(state->cursor, &key, &stored)) == MDB_SUCCESS &&
-        (high.size == 0 || bytes_compare(bytes_of_val(key), high) < 0) &&
-        lifted->end + LIFTED_FRONT + key.mv_size + stored.mv_size <= sizeof lifted->entries) {
-        if (look_before(write, range, &tree, bytes_of_val(key), true) != MDB_SUCCESS) break;
-        uint8_t *at = lifted->entries + lifted->end;
-        store_u16(at, (uint16_t)key.mv_size);
-        store_u16(at + 2, (uint16_t)stored.mv_size);
-        memcpy(
-            mempcpy(at + LIFTED_FRONT, key.mv_data, key.mv_size), stored.mv_data, stored.mv_size);
-        lifted->end += LIFTED_FRONT + key.mv_size + stored.mv_size;
-        code = mdb_cursor_del(state->cursor, 0);
-        if (code != MDB_SUCCESS) return code;
+    MDB_val key, stored = {0};
+    int code = cursor_next(state->cursor, &key, &stored);
+    return lift(write, range, code, key, stored, state->tree.high, KV_PAGE_SIZE);
+}
+
+/* Lifts all entries from `first` to the end of the leaf of `last`, unless they have more than `most` bytes. */
+static int lift_leaves(
+    struct kv_write *write, uint16_t range, struct bytes first, struct bytes last, size_t most)
+{
+    struct range_write *state = write->ranges[range];
+    int code = look_before(write, range, &state->tree, last, false);
+    struct bytes high = state->tree.high;
+    if (code == MDB_SUCCESS) code = look_before(write, range, &state->tree, first, true);
+    if (code != MDB_SUCCESS || !is_next_leaf_sound(write, range, high)) return code;
+    MDB_val key = val_of(first), stored = {0};
+    size_t size = 0;
+    for (code = lmdb_cursor_move(state->cursor, &key, &stored, MDB_SET_RANGE);
+        code == MDB_SUCCESS && is_below(key, high);
+        code = lmdb_cursor_move(state->cursor, &key, &stored, MDB_NEXT)) {
+        size += LIFTED_FRONT + key.mv_size + stored.mv_size;
+        if (size > most) return MDB_SUCCESS;
     }
-    return code == MDB_NOTFOUND ? MDB_SUCCESS : code;
+    if (code != MDB_SUCCESS && code != MDB_NOTFOUND) return code;
+    if (size == 0 || buffer_reserve(&write->lifted.entries, size) == NULL) return MDB_SUCCESS;
+    key = val_of(first);
+    code = lmdb_cursor_move(state->cursor, &key, &stored, MDB_SET_RANGE);
+    return lift(write, range, code, key, stored, high, most);
 }
 
 /* write_range(), with no entry lifted. */
@@ -454,6 +500,20 @@ static enum err write_whole_range(struct kv_write *write, uint16_t range, struct
     TRY(write_range(write, range, out));
     int code = put_back(write, NULL);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
+}
+
+enum err lmdb_repack(
+    struct kv_write *write, uint16_t range, struct bytes first, struct bytes last, size_t most)
+{
+    if (write->txn == NULL) return write->failed;
+    ASSERT(!lmdb_is_long(first) && !lmdb_is_long(last) && bytes_compare(first, last) <= 0);
+    struct range_write *state;
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
+    enum err err = write_whole_range(write, range, &state);
+    int code = err == OK ? lift_leaves(write, range, first, last, most) : MDB_SUCCESS;
+    fault_guard_end(&guard);
+    return code == MDB_SUCCESS ? err : write_fail(write, code, false);
 }
 
 /* ---- changes of keys ---- */
@@ -487,7 +547,7 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
     }
     write->replaced = code == MDB_KEYEXIST;
     if (code == MDB_KEYEXIST) {
-        old_ms = kv_value_expires(bytes_of_val(place));
+        old_ms = kv_value_indexed(bytes_of_val(place));
         struct value old = sum_remove(state, range, key, bytes_of_val(place));
         if (renews && kv_value_renew(value, &old, room) != OK)
             return write_give_up(write, ERR_NOMEM);
@@ -507,7 +567,7 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
         state->last_size = key.size;
         memcpy(state->last, key.at, key.size);
     }
-    code = expiry_move(write, range, key, rest, old_ms, value->expires_ms);
+    code = expiry_move(write, range, key, rest, old_ms, value->is_unindexed ? 0 : value->expires_ms);
     if (code == MDB_SUCCESS && !beyond && !write->replaced) code = lift_rest_of_leaf(write, range);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
@@ -558,7 +618,7 @@ static int remove_current(
     int code = look_before(write, range, &write->ranges[range]->tree, key, true);
     if (code != MDB_SUCCESS) return code;
     struct value old = sum_remove(write->ranges[range], range, key, bytes_of_val(stored));
-    int64_t old_ms = kv_value_expires(bytes_of_val(stored));
+    int64_t old_ms = kv_value_indexed(bytes_of_val(stored));
     code = expiry_move(write, range, key, bytes_of(NULL, 0), old_ms, 0);
     if (code == MDB_SUCCESS) code = lmdb_markers_follow(write, range, key, &old, NULL);
     if (code == MDB_SUCCESS) code = lmdb_count_change(write, range, key, -1);
@@ -612,8 +672,10 @@ static int remove_first(struct kv_write *write, uint16_t range, MDB_val *name, M
 static enum err del_entry(struct kv_write *write, uint16_t range, struct bytes key)
 {
     struct range_write *state;
-    TRY(write_whole_range(write, range, &state));
-    int code = lmdb_is_long(key) ? remove_long(write, range, key) : remove_named(write, range, key);
+    TRY(write_range(write, range, &state));
+    int code = put_back(write, range == write->lifted.range && !lmdb_is_long(key) ? &key : NULL);
+    if (code == MDB_SUCCESS)
+        code = lmdb_is_long(key) ? remove_long(write, range, key) : remove_named(write, range, key);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
@@ -781,6 +843,26 @@ enum err lmdb_range_reset(struct kv_write *write, uint16_t range, uint32_t limit
     return err;
 }
 
+static enum err change_block(struct kv_write *write, uint64_t number, const struct bytes *block)
+{
+    if (write->txn == NULL) return write->failed;
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
+    int code = lmdb_block_change(write, number, block);
+    fault_guard_end(&guard);
+    return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
+}
+
+enum err lmdb_block_put(struct kv_write *write, uint64_t number, struct bytes block)
+{
+    return change_block(write, number, &block);
+}
+
+enum err lmdb_block_del(struct kv_write *write, uint64_t number)
+{
+    return change_block(write, number, NULL);
+}
+
 enum err lmdb_meta_put(struct kv_write *write, const char *name, struct bytes value)
 {
     if (write->txn == NULL) return write->failed;
@@ -831,5 +913,6 @@ void lmdb_write_free(struct kv_write *write)
     free(write->ranges);
     free(write->touched);
     free(write->changes.at);
+    buffer_deinit(&write->lifted.entries);
     decompressor_deinit(&write->decompressor);
 }

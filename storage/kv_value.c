@@ -19,6 +19,8 @@ enum {
 
     OPTION_EXPIRES = 1,
     OPTION_COMPRESSED = 2,
+    OPTION_UNINDEXED = 4,
+    OPTIONS_KNOWN = 7,
 };
 
 static size_t header_size(int64_t expires_ms)
@@ -47,6 +49,7 @@ void kv_value_encode(uint8_t *at, uint16_t range, struct bytes key, const struct
     at[FLAGS] = value->flags;
     at[OPTIONS] = value->expires_ms != 0 ? OPTION_EXPIRES : 0;
     if (value->is_compressed) at[OPTIONS] |= OPTION_COMPRESSED;
+    if (value->is_unindexed) at[OPTIONS] |= OPTION_UNINDEXED;
     store_u32(at + VERSION, (uint32_t)value->version);
     store_u16(at + VERSION + 4, (uint16_t)(value->version >> 32));
     if (value->expires_ms != 0) store_u64(at + EXPIRES, (uint64_t)value->expires_ms);
@@ -71,6 +74,12 @@ int64_t kv_value_expires(struct bytes stored)
     return (int64_t)load_u64(stored.at + EXPIRES);
 }
 
+int64_t kv_value_indexed(struct bytes stored)
+{
+    int64_t expires_ms = kv_value_expires(stored);
+    return expires_ms != 0 && (stored.at[OPTIONS] & OPTION_UNINDEXED) != 0 ? 0 : expires_ms;
+}
+
 uint64_t kv_value_version(struct bytes stored)
 {
     if (stored.size < HEADER) return 0;
@@ -86,7 +95,8 @@ bool kv_value_skim(const struct kv_skim *skim, struct bytes stored, struct value
     if (expires_ms != 0 && expires_ms <= skim->now_ms) return false;
     if (type >= TYPE_COUNT || (skim->unwanted_types >> type & 1) != 0) return false;
     *value_out = (struct value){
-        .expires_ms = expires_ms, .version = kv_value_version(stored), .flags = flags};
+        .expires_ms = expires_ms, .version = kv_value_version(stored), .flags = flags,
+        .is_unindexed = (stored.at[OPTIONS] & OPTION_UNINDEXED) != 0};
     return true;
 }
 
@@ -101,7 +111,7 @@ enum err kv_value_decode(
     if (stored.size < HEADER) return ERR_CORRUPT;
     uint32_t crc = checksum(range, key, stored.at + FLAGS, stored.size - FLAGS);
     if (crc != load_u32(stored.at + CRC)) return ERR_CORRUPT;
-    if ((stored.at[OPTIONS] & ~(OPTION_EXPIRES | OPTION_COMPRESSED)) != 0) return ERR_CORRUPT;
+    if ((stored.at[OPTIONS] & ~OPTIONS_KNOWN) != 0) return ERR_CORRUPT;
     int64_t expires_ms = kv_value_expires(stored);
     bool has_expiry = (stored.at[OPTIONS] & OPTION_EXPIRES) != 0;
     if (has_expiry != (expires_ms != 0)) return ERR_CORRUPT;
@@ -112,6 +122,7 @@ enum err kv_value_decode(
         .version = kv_value_version(stored),
         .flags = stored.at[FLAGS],
         .is_compressed = (stored.at[OPTIONS] & OPTION_COMPRESSED) != 0,
+        .is_unindexed = (stored.at[OPTIONS] & OPTION_UNINDEXED) != 0,
     };
     return OK;
 }

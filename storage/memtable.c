@@ -584,14 +584,21 @@ bool memtable_unsettled(struct memtable *memtable, struct memtable_entry *entry_
     return false;
 }
 
-void memtable_settle(
+bool memtable_is_settled(const struct memtable_entry *entry)
+{
+    const struct record *record = entry->record;
+    return __atomic_load_n(&record->below, __ATOMIC_SEQ_CST) != BELOW_UNKNOWN;
+}
+
+bool memtable_settle(
     const struct memtable *memtable, const struct memtable_entry *entry, bool is_below)
 {
     struct record *record = (struct record *)entry->record;
     uint8_t unknown = BELOW_UNKNOWN, known = is_below ? BELOW_YES : BELOW_NO;
     bool first = __atomic_compare_exchange_n(
         &record->below, &unknown, known, false, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST);
-    if (!first || !is_below) return;
+    if (!first || !is_below) return unknown == BELOW_YES;
     int64_t *keys = &tally_find(&memtable->keys, bucket_of(entry->key))[entry->range];
     __atomic_fetch_sub(keys, 1, __ATOMIC_RELAXED);
+    return true;
 }

@@ -28,6 +28,7 @@ struct value {
     bool
         is_compressed; /* never in the result of a read of the engine or the store: storage/compression.h */
     bool was_compressed; /* the read has decompressed it */
+    bool is_unindexed; /* in the store: an expiry list has its expiry, and the index has not */
 };
 
 /* A read of the header alone gives the bytes of such a value too: they say whether a hash has fields left, and which
@@ -149,9 +150,10 @@ size_t memtable_backlog(const struct memtable *memtable);
 /* One of those, counted from the next. False: it is settled already. */
 bool memtable_backlog_at(
     const struct memtable *memtable, size_t index, struct memtable_entry *entry_out);
+bool memtable_is_settled(const struct memtable_entry *entry);
 /* Settles an entry: `is_below` says whether older layers have its key. No effect if it was settled. For a sealed
- * memtable the checkpoint's thread may do this at the same time as the owner. */
-void memtable_settle(
+ * memtable the checkpoint's threads may do this at the same time as the owner. Returns the answer that counts. */
+bool memtable_settle(
     const struct memtable *memtable, const struct memtable_entry *entry, bool is_below);
 
 #endif

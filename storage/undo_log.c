@@ -13,6 +13,7 @@
 #include "base/file.h"
 #include "base/list.h"
 #include "storage/engine_meta.h"
+#include "storage/runs/kv_runs.h"
 
 /* The file is a series of runs, each with sorted records of one range:
  *   u16 size of the key | u32 size of the value | key | the value in its stored form, whose checksum covers the key
@@ -22,7 +23,7 @@
 
 enum { RECORD_HEADER = 6, FLUSH_BYTES = 1 << 20 };
 
-struct run {
+struct undo_run {
     uint64_t at, end;
     uint16_t range;
 };
@@ -36,7 +37,7 @@ struct undo_log {
     atomic_bool is_saving;
 
     pthread_mutex_t lock; /* for the next three */
-    ARRAY(struct run) runs;
+    ARRAY(struct undo_run) runs;
     struct kv_read *pinned;
     enum err failed; /* the store could not be pinned */
 
@@ -47,13 +48,13 @@ struct undo_log {
 
     struct {
         uint64_t version; /* higher ones were written later */
-        uint64_t keys;
+        uint64_t keys, keys_least;
     } ranges[];
 };
 
 /* The next record of a run. */
 struct head {
-    struct run rest; /* behind the record */
+    struct undo_run rest; /* behind the record */
     struct buffer key;
     uint32_t value_size;
 };
@@ -84,6 +85,8 @@ static bool note_range(struct undo_log *log, uint16_t range)
     log->ranges[range].version = is_known ? meta.index : UINT64_MAX;
     if (log->ops->counts(log->own, range, kv_add_count, &log->ranges[range].keys) != OK)
         log->ranges[range].keys = 0;
+    uint64_t keys = log->ranges[range].keys, guesses = runs_guesses(log->own, range);
+    log->ranges[range].keys_least = keys > guesses ? keys - guesses : 0;
     return is_known || (meta.flags & RANGE_META_INSTALLING) != 0;
 }
 
@@ -180,8 +183,8 @@ static enum err append_run(struct undo_log *log, uint16_t range, struct bytes re
 {
     TRY(file_write_all(log->file, records));
     pthread_mutex_lock(&log->lock);
-    struct run *run = ARRAY_ADD(&log->runs);
-    if (run != NULL) *run = (struct run){log->file_size, log->file_size + records.size, range};
+    struct undo_run *run = ARRAY_ADD(&log->runs);
+    if (run != NULL) *run = (struct undo_run){log->file_size, log->file_size + records.size, range};
     pthread_mutex_unlock(&log->lock);
     log->file_size += records.size;
     return run != NULL ? OK : ERR_NOMEM;
@@ -351,7 +354,7 @@ enum err undo_cursor_next(
     bool is_saved = cursor->heap.count > 0 &&
         (!has_stored || bytes_compare(buffer_view(&top->key), cursor->stored_key) <= 0);
     if (!is_saved && !has_stored) {
-        bool lacks_keys = cursor->is_whole && cursor->returned < log->ranges[cursor->range].keys;
+        bool lacks_keys = cursor->is_whole && cursor->returned < log->ranges[cursor->range].keys_least;
         return lacks_keys ? ERR_UNREADABLE : ERR_NOT_FOUND;
     }
     cursor->returned++;

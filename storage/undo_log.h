@@ -23,7 +23,7 @@ void undo_log_close(struct undo_log *log);
 /* A checkpoint borrows the log. Both accept NULL. */
 struct undo_log *undo_log_hold(struct undo_log *log);
 void undo_log_release(struct undo_log *log);
-/* Returns the number of keys that the range had. */
+/* Returns at least the number of keys that the range had. */
 uint64_t undo_log_keys(const struct undo_log *log, uint16_t range);
 
 /* ---- for writers ---- */

@@ -25,6 +25,7 @@ bool level_prepare(struct node *node, uint16_t level)
     if (config->prepare != NULL && !config->prepare(config->ctx, level)) return false;
     node->membership.prepared = level;
     if (level >= LEVEL_COMPRESSION) engine_raise_format(node->host.engine);
+    if (level >= LEVEL_RUNS) engine_allow_runs(node->host.engine);
     if (level >= LEVEL_MARKERS) engine_allow_markers(node->host.engine);
     node->membership.announce_ns = 0; /* it is said at once */
     return true;

@@ -53,6 +53,7 @@ enum {
     LEVEL_MESSAGE_ORDER = 8, /* a gathered bucket's leader publishes its messages in commit order */
     LEVEL_KEY_PATCHES = 8, /* log entries have patches of clients' keys */
     LEVEL_MARKERS = 8, /* a store has markers, so that a plain write reads no old value */
+    LEVEL_RUNS = 8, /* a store has sorted runs in front of its trees */
     LEVEL_DROP_JOINS = 8, /* a node that is admitted and does not start is dropped */
 };
 

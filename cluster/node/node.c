@@ -142,6 +142,7 @@ static enum err open_engine(struct node *node, struct engine_report *report)
         .accept_loss = config->accept_loss,
         .map_size = config->map_size,
         .chunk_puts = config->chunk_puts,
+        .tiny_runs = config->tiny_runs,
         .background = config->background,
         .create = config->create,
         .turns = true,

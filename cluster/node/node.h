@@ -72,6 +72,7 @@ struct node_config {
     uint64_t slot_size;
     uint64_t map_size;
     uint32_t chunk_puts;
+    bool tiny_runs;
     size_t txn_bytes_max; /* of a command's transaction; one WAL record is always allowed */
     size_t entry_bytes; /* a transaction goes on in another entry beyond this; 0: the default */
     struct client_pool *pool; /* client_pool.h; NULL: the memory of RPCs is not counted */

@@ -514,6 +514,14 @@ bool node_counted(struct node *node)
     return false;
 }
 
+bool node_counted_keys(struct node *node)
+{
+    struct engine *engine = node->host.engine;
+    if (engine_count_runs(engine) && node_counted(node) && engine_count_runs(engine)) return true;
+    node->requests.lacks_counts = true;
+    return false;
+}
+
 bool node_counted_roughly(struct node *node)
 {
     enum { READS_MAX = 1024 };

@@ -68,13 +68,15 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
 enum err node_page_keys(struct node *node, uint16_t only_range, uint16_t bucket,
     struct bytes prefix, struct bytes after, uint64_t limit, bool *more_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
-/* Returns whether node_count() is exact in this turn. If not, the count has made some progress and the loop is woken:
+/* Returns whether node_count() is exact in this turn for hidden buckets. If not, the count has made some progress and the loop is woken:
  * call again in the next turn. An RPC whose evaluation then returns false waits for the count with an extended
  * deadline. Until that deadline is near, it does not block the later RPCs of its origin. */
 bool node_counted(struct node *node);
+/* The same for clients' buckets too, which may take long in a store with sorted runs. */
+bool node_counted_keys(struct node *node);
 /* For reports: also true if an exact count needs many disk reads. Overwritten keys then count twice. */
 bool node_counted_roughly(struct node *node);
-/* Returns the number of keys in a bucket, including expired ones that are not removed yet. It is never too low.
+/* Returns the number of keys in a bucket, including expired ones that are not removed yet. It is 0 only if there are none.
  * `only_range` is as in node_page(). */
 uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket);
 

@@ -25,7 +25,7 @@ enum command_flags {
     COMMAND_DELETES = 1 << 11, /* deletes whole keys, which needs no leader */
     COMMAND_KEYSPACE = 1 << 12, /* works on all keys of the bucket: see call.scatters */
     COMMAND_ALL_BUCKETS = 1 << 13, /* concerns all buckets, not only the selected one */
-    COMMAND_COUNTS = 1 << 14, /* needs the number of keys: waits for node_counted() */
+    COMMAND_COUNTS = 1 << 14, /* needs the number of keys: waits for node_counted_keys() */
     COMMAND_FOLLOWS = 1 << 15, /* sees only committed state, so it waits for its client's writes */
     COMMAND_BLOCKS = 1 << 16, /* may block until one of its keys changes */
 

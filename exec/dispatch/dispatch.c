@@ -370,7 +370,7 @@ static struct plan check_room(
 static struct plan check_counted(const struct call *call, const struct needs *needs)
 {
     bool is_report = (needs->flags & COMMAND_READ) == 0;
-    if ((is_report ? node_counted_roughly : node_counted)(call->node)) return plan_of(PLAN_PASS);
+    if ((is_report ? node_counted_roughly : node_counted_keys)(call->node)) return plan_of(PLAN_PASS);
     return plan_wait(RETRY_TIME);
 }
 

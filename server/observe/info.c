@@ -361,6 +361,11 @@ static void info_engine(struct buffer *out, struct server *server, const struct 
     FIELD("checkpoint_puts", "%llu", U(engine->checkpoint_puts));
     FIELD("checkpoint_failures", "%llu", U(engine->checkpoint_failures));
     FIELD("checkpoint_last_seconds", "%.6f", (double)engine->checkpoint_ns / 1e9);
+    FIELD("sorted_runs", "%llu", U(engine->runs));
+    FIELD("sorted_run_bytes", "%llu", U(engine->run_bytes));
+    FIELD("sorted_run_index_bytes", "%llu", U(engine->run_index_bytes));
+    FIELD("merged_entries", "%llu", U(engine->merged));
+    FIELD("merge_backlog", "%llu", U(engine->merge_backlog));
     FIELD("writes_delayed", "%llu", U(engine->throttled));
     FIELD("store_file_bytes", "%llu", U(engine->kv.file_bytes));
     FIELD("store_disk_bytes", "%llu", U(engine->kv.disk_bytes));

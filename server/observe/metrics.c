@@ -344,6 +344,12 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
         out, "checkpoint_puts_total", "Entries written by checkpoints.", engine->checkpoint_puts);
     counter(out, "checkpoint_failures_total", "Checkpoint transactions that failed.",
         engine->checkpoint_failures);
+    gauge(out, "sorted_runs", "Sorted runs that wait for a merge.", engine->runs);
+    gauge(out, "sorted_run_bytes", "Disk space of the sorted runs.", engine->run_bytes);
+    gauge(out, "sorted_run_index_bytes", "Memory of their filters and indexes.", engine->run_index_bytes);
+    counter(out, "merged_entries_total", "Entries of sorted runs merged into the trees.", engine->merged);
+    gauge(out, "merge_backlog_entries", "Entries by which the sorted runs exceed their limits.",
+        engine->merge_backlog);
     gauge(out, "checkpoint_running", "1 during a checkpoint.", engine->checkpoint_running);
     about(
         out, "checkpoint_last_seconds", "gauge", "Working time of the last completed checkpoint.");

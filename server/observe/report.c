@@ -64,7 +64,7 @@ void sample_take(struct server *server, struct sample *sample)
         server->stranger_bytes + server->http_bytes +
         server_gate_stats(server).bytes;
     sample->used_memory =
-        sample->engine.memtable_bytes + sample->engine.sealed_bytes + sample->clients;
+        sample->engine.memtable_bytes + sample->engine.sealed_bytes + sample->engine.run_index_bytes + sample->clients;
     if (sample->used_memory > server->report.memory_peak)
         server->report.memory_peak = sample->used_memory;
 }

@@ -307,6 +307,13 @@ static void status_storage(
     json_put_real(json, "last_seconds", (double)engine->checkpoint_ns / 1e9, 6);
     json_put_uint(json, "lag", engine->applied - engine->checkpointed);
     json_end(json);
+    json_begin_object(json, "merge");
+    json_put_uint(json, "runs", engine->runs);
+    json_put_uint(json, "run_bytes", engine->run_bytes);
+    json_put_uint(json, "index_bytes", engine->run_index_bytes);
+    json_put_uint(json, "merged", engine->merged);
+    json_put_uint(json, "backlog", engine->merge_backlog);
+    json_end(json);
     status_store(json, engine);
     json_begin_object(json, "disk");
     json_put_uint(json, "free", sample->disk_free);

@@ -21,6 +21,7 @@
 #include "storage/folder.h"
 #include "storage/folder_guard.h"
 #include "storage/kv_check.h"
+#include "storage/runs/kv_runs.h"
 #include "storage/range_meta.h"
 
 /* LMDB walks pages as it finds them: on a damaged file it may abort, fault, or follow a page into a circle. The
@@ -182,6 +183,9 @@ static void walk_store(struct walk *walk, const char *folder)
     if (walk->grown) walk->ranges++;
     config.ranges = walk->ranges + 1;
     if (!walk->grown) err = walk->ops->open(&config, &kv);
+    struct runs *runs;
+    if (err == OK) err = runs_open(walk->ops, kv, &runs);
+    if (err == OK) walk->ops = &runs->ops;
     if (err == OK) err = walk->ops->read_begin(kv, &walk->read);
     if (err == ERR_MISMATCH) say(walk, "N");
     if (err != OK && err != ERR_MISMATCH)

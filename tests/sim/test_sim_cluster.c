@@ -81,7 +81,7 @@ static int check_coverage(uint64_t seeds)
         SIM_SEEN_WOKEN, SIM_SEEN_SHARED, SIM_SEEN_CHANGES, SIM_SEEN_RESUMED, SIM_SEEN_USERS,
         SIM_SEEN_SERIALIZED, SIM_SEEN_MESSAGES, SIM_SEEN_EVICTED, SIM_SEEN_SELF_GATHERS,
         SIM_SEEN_GATHERS, SIM_SEEN_SPREADS, SIM_SEEN_SPANNING, SIM_SEEN_IN_ORDER, SIM_SEEN_MARKERS,
-        SIM_SEEN_UNMARKED};
+        SIM_SEEN_UNMARKED, SIM_SEEN_RUN_ENTRIES};
     int failures = 0;
     /* a campaign of a few seeds cannot promise that everything happens */
     if (seeds < 8) return 0;

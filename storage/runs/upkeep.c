@@ -1,0 +1,234 @@
+#include "storage/runs/upkeep.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+
+enum {
+    TREE_PER_RUNS = 3, /* the trees have so many times the entries of the runs */
+    MEMTABLES_MAX = 3, /* of work in one checkpoint */
+    MEMTABLE_ENTRY = 160, /* bytes that an entry has more there than in a run */
+    WALKS_FROM = 16, /* a merge with more keys of the tree for each entry looks its keys up instead */
+    WALKED_PER_ENTRY = 4, /* entries of the tree that are as much work as one of a run */
+    DUE_SHARE = 32, /* of the keys: lists with more due entries cost more than a walk after a restart */
+    KEYS_PER_LIST = 1024,
+    DEEP_SHARE = 8, /* a checkpoint owes this share of a stack that is far too deep */
+    PAGES_PER_WEIGHT = 4, /* a merge step has a quarter of the pages of a checkpoint's step */
+    COUNTS_PER_WEIGHT = 4,
+    COLLECTIONS_MAX = 64, /* steps of one checkpoint */
+    WEIGHT_PER_BLOCK = 16,
+};
+
+void upkeep_start(struct upkeep *upkeep, const struct upkeep_orders *orders)
+{
+    ASSERT(upkeep->step == UPKEEP_NONE);
+    upkeep->orders = *orders;
+    upkeep->is_planned = false;
+    upkeep->owed = upkeep->paid = upkeep->spent = upkeep->collections = 0;
+    atomic_store(&upkeep->hurry, UPKEEP_HAS_TIME);
+}
+
+void upkeep_deinit(struct upkeep *upkeep)
+{
+    free(upkeep->garbage.at);
+    merge_step_deinit(&upkeep->merge);
+}
+
+/* ---- what is owed ---- */
+
+static uint64_t entries_of(const struct run_stack *stack)
+{
+    return run_array_entries(&stack->runs, 0, UINT64_MAX);
+}
+
+static uint64_t tree_keys(const struct run_source *source, const struct run_stack *stack)
+{
+    uint64_t keys;
+    return source->ops->count(source->read, stack->range, stack->bucket, &keys) == OK ? keys : 0;
+}
+
+/* An index stays in memory until its merge ends, so merges begin at three quarters of the limit. */
+uint64_t upkeep_excess(const struct run_limits *limits, const struct run_totals *totals, uint64_t keys)
+{
+    uint64_t most = keys / TREE_PER_RUNS, index_max = limits->index_max / 4 * 3;
+    if (totals->index_bytes > index_max) {
+        double fitting = (double)totals->entries * (double)index_max / (double)totals->index_bytes;
+        if (fitting < (double)most) most = (uint64_t)fitting;
+    }
+    return totals->entries > most ? totals->entries - most : 0;
+}
+
+static void plan(struct upkeep *upkeep, const struct run_source *source)
+{
+    const struct run_set *set = runs_of(source->read);
+    struct run_totals totals = run_set_totals(set);
+    uint64_t keys = 0, deep = 0, entry_bytes = totals.bytes / (totals.entries + 1);
+    for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
+        const struct run_stack *stack = &set->stacks.at[i];
+        keys += tree_keys(source, stack);
+        if (stack->runs.count >= upkeep->limits->depth * 3 / 2) deep += 1 + entries_of(stack) / DEEP_SHARE;
+    }
+    if (totals.entries > 0) {
+        /* the limits are to hold with this checkpoint's runs */
+        totals.index_bytes += upkeep->orders.entries * totals.index_bytes / totals.entries;
+        totals.entries += upkeep->orders.entries;
+    }
+    uint64_t excess = upkeep_excess(upkeep->limits, &totals, keys);
+    uint64_t memtable = 1 + upkeep->limits->memtable_bytes / (MEMTABLE_ENTRY + entry_bytes);
+    if (memtable < upkeep->orders.entries) memtable = upkeep->orders.entries;
+    upkeep->budget = MEMTABLES_MAX * memtable;
+    upkeep->owed = excess > deep ? excess : deep;
+    if (upkeep->owed > upkeep->budget) upkeep->owed = upkeep->budget;
+    upkeep->is_planned = true;
+}
+
+/* ---- which stack ---- */
+
+static bool has_stale_lists(const struct upkeep *upkeep, const struct run_stack *stack, uint64_t keys)
+{
+    if (stack->lists.count == 0) return false;
+    return run_array_entries(&stack->lists, 0, UINT64_MAX) > 2 * (keys + entries_of(stack)) ||
+        stack->lists.count > 4 * (uint64_t)upkeep->limits->depth + keys / KEYS_PER_LIST ||
+        expiry_lists_due(stack, upkeep->orders.now_ms) > stack->listed_due + keys / DUE_SHARE;
+}
+
+/* Returns the stack whose merge writes least for each entry. Without `takes_any` it must be too deep or stale. */
+static const struct run_stack *choose_stack(
+    const struct upkeep *upkeep, const struct run_source *source, bool takes_any)
+{
+    const struct run_set *set = runs_of(source->read);
+    const struct run_stack *best = NULL;
+    double best_score = -1;
+    if (set == NULL) return NULL;
+    if (set->merge.through != 0) return run_set_stack(set, set->merge.range, set->merge.bucket);
+    for (const struct run_stack *stack = set->stacks.at; stack < set->stacks.at + set->stacks.count; stack++) {
+        uint64_t keys = tree_keys(source, stack), entries = entries_of(stack);
+        bool is_deep = stack->runs.count >= upkeep->limits->depth;
+        bool is_empty = stack->runs.count == 0 && stack->lists.count == 0; /* a crash has cut its first run */
+        double score = is_deep ? (double)stack->runs.count : (double)entries / (double)(entries + keys + 1);
+        if (score > best_score &&
+            (is_deep || is_empty || (takes_any && entries > 0) || has_stale_lists(upkeep, stack, keys))) {
+            best = stack;
+            best_score = score;
+        }
+    }
+    return best;
+}
+
+static const struct run_stack *first_guessed(const struct run_set *set)
+{
+    for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
+        if (run_stack_is_guessed(&set->stacks.at[i])) return &set->stacks.at[i];
+    }
+    return NULL;
+}
+
+/* ---- steps ---- */
+
+/* No run is being written before the memtable's turn, so all blocks outside of the set are garbage. */
+static enum err find_garbage(struct upkeep *upkeep, const struct run_source *source, uint64_t most)
+{
+    uint64_t number = 0, dead = 0;
+    enum err err = OK;
+    upkeep->garbage.count = 0;
+    while (upkeep->garbage.count < most && (err = source->ops->block_seek(source->read, &number)) == OK) {
+        uint64_t id = number >> RUN_BLOCK_BITS;
+        if (id != dead && run_set_has(runs_of(source->read), id)) {
+            number = run_block(id + 1, 0);
+            continue;
+        }
+        struct bytes block;
+        if (!ARRAY_ROOM(&upkeep->garbage, 1)) return ERR_NOMEM;
+        /* a deletion reads the front of the block */
+        if (source->ops->block_get(source->read, number, &block) == OK) {
+            (void)source->ops->block_admit(source->read, bytes_of(block.at, 1), KV_FOR_GET,
+                &(struct kv_gate){run_request, (void *)(uintptr_t)source});
+        }
+        upkeep->garbage.at[upkeep->garbage.count++] = number++;
+        dead = id;
+    }
+    if (upkeep->garbage.count == 0 && err == ERR_NOT_FOUND) atomic_store(&upkeep->runs->has_garbage, false);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+static enum err read_merge(struct upkeep *upkeep, const struct run_source *source,
+    const struct run_stack *stack, uint64_t weight, bool is_short)
+{
+    uint64_t keys = tree_keys(source, stack);
+    /* only a merge that walks can fill the leaves, and so cannot need more of them than it frees */
+    bool walks = is_short || entries_of(stack) * WALKS_FROM >= keys || has_stale_lists(upkeep, stack, keys);
+    bool is_sparse = !(runs_of(source->read)->merge.through != 0 ? runs_of(source->read)->merge.walks : walks);
+    upkeep->step = UPKEEP_MERGES;
+    return merge_step_read(&upkeep->merge, source->read, stack, walks,
+        (is_sparse ? weight : 1 + weight / PAGES_PER_WEIGHT) * upkeep->limits->page_size, upkeep->orders.now_ms);
+}
+
+static enum err read_step(
+    struct upkeep *upkeep, const struct run_source *source, uint64_t weight, bool is_short)
+{
+    const struct run_set *set = runs_of(source->read);
+    const struct run_stack *stack = NULL;
+    if (!upkeep->is_planned) plan(upkeep, source);
+    upkeep->is_owed = true;
+    if (atomic_load(&upkeep->runs->has_garbage) && upkeep->collections < COLLECTIONS_MAX) {
+        TRY(find_garbage(upkeep, source, 1 + weight / WEIGHT_PER_BLOCK));
+        if (upkeep->garbage.count > 0) upkeep->step = UPKEEP_COLLECTS;
+        if (upkeep->garbage.count > 0) return OK;
+    }
+    if (upkeep->paid < upkeep->owed && (stack = choose_stack(upkeep, source, true)) != NULL)
+        return read_merge(upkeep, source, stack, weight, is_short);
+    upkeep->owed = upkeep->paid;
+    upkeep->is_owed = false;
+    bool has_time = upkeep->spent < upkeep->budget && atomic_load(&upkeep->hurry) == UPKEEP_HAS_TIME;
+    /* a recount must outrun the writers, and a full disk needs every checkpoint to free something */
+    if (upkeep->orders.counts && (has_time || upkeep->spent < upkeep->budget / 2))
+        stack = first_guessed(set);
+    if (stack != NULL && !(run_set_is_merging(set, stack) && set->merge.through > stack->counted)) {
+        upkeep->step = UPKEEP_COUNTS;
+        return recount_read(&upkeep->recount, source->read, stack, weight * COUNTS_PER_WEIGHT, &upkeep->spent);
+    }
+    if (stack == NULL && (has_time || (upkeep->orders.drains && upkeep->spent == 0)))
+        stack = choose_stack(upkeep, source, upkeep->orders.drains);
+    return stack != NULL ? read_merge(upkeep, source, stack, weight, is_short) : OK;
+}
+
+enum err upkeep_read(struct upkeep *upkeep, uint64_t weight, bool is_short)
+{
+    struct runs *runs = upkeep->runs;
+    struct kv_read *read;
+    ASSERT(upkeep->step == UPKEEP_NONE);
+    if (atomic_load(&upkeep->hurry) == UPKEEP_STOPS) return OK;
+    TRY(runs->ops.read_begin(runs->kv, &read));
+    struct run_source source = runs_source(read);
+    enum err err = read_step(upkeep, &source, weight, is_short);
+    runs->ops.read_end(read);
+    /* a merge cannot pass damage without letting older values return */
+    if (err == ERR_UNREADABLE && runs->tree->block_damaged != NULL) runs->tree->block_damaged(runs->kv, true);
+    return err;
+}
+
+enum err upkeep_write(struct upkeep *upkeep, struct kv_write *write, bool is_short)
+{
+    const struct kv_ops *tree = upkeep->runs->tree;
+    if (upkeep->step == UPKEEP_COUNTS) return recount_write(&upkeep->recount, write);
+    if (upkeep->step == UPKEEP_MERGES)
+        return merge_step_write(&upkeep->merge, tree, write, upkeep->limits->page_size, is_short);
+    for (size_t i = 0; i < upkeep->garbage.count; i++)
+        TRY(tree->block_del(write, upkeep->garbage.at[i]));
+    return OK;
+}
+
+void upkeep_outcome(struct upkeep *upkeep, bool is_committed)
+{
+    const struct merge_step *merge = &upkeep->merge;
+    if (is_committed && upkeep->step != UPKEEP_NONE) {
+        atomic_fetch_add(&upkeep->steps, 1);
+        atomic_fetch_add(&upkeep->merged, merge->entries);
+        upkeep->collections += upkeep->step == UPKEEP_COLLECTS;
+        upkeep->paid += merge->entries;
+        if (!upkeep->is_owed) upkeep->spent += 1 + merge->entries + merge->walked / WALKED_PER_ENTRY;
+        if (merge->ends) atomic_store(&upkeep->runs->has_garbage, true);
+    }
+    merge_step_deinit(&upkeep->merge);
+    upkeep->step = UPKEEP_NONE;
+}
