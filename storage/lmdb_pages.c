@@ -236,9 +236,10 @@ static const uint8_t *node_data(const struct lmdb_pages *pages, const uint8_t *n
 }
 
 /* Whether the value of the key, if it is on this leaf, may be replaced: LMDB frees as many pages as the first says. */
-static bool value_is_sound(const struct lmdb_pages *pages, const uint8_t *leaf, struct bytes key)
+static bool value_is_sound(const struct lmdb_pages *pages, const struct lmdb_tree *tree, struct bytes key)
 {
-    const uint8_t *node = node_at(leaf, child_for(leaf, key));
+    if (!tree->leaf_has_overflow) return true;
+    const uint8_t *node = node_at(tree->leaf, child_for(tree->leaf, key));
     return !bytes_equal(node_key(node), key) || node_data(pages, node) != NULL;
 }
 
@@ -397,7 +398,7 @@ enum err lmdb_tree_path(
     if (tree->root == LMDB_EMPTY) return OK;
     if (tree->sound && (tree->siblings || !removes) && bytes_compare(key, tree->low) >= 0 &&
         (tree->high.size == 0 || bytes_compare(key, tree->high) < 0))
-        return value_is_sound(pages, tree->leaf, key) ? OK : ERR_UNREADABLE;
+        return value_is_sound(pages, tree, key) ? OK : ERR_UNREADABLE;
     tree->sound = false;
     if (tree->depth == 0 || tree->depth > LMDB_DEPTH_MAX) return ERR_UNREADABLE;
     struct spot spot = root_of(tree);
@@ -423,7 +424,10 @@ enum err lmdb_tree_path(
     tree->high = spot.high;
     tree->siblings = removes;
     tree->sound = true;
-    return value_is_sound(pages, tree->leaf, key) ? OK : ERR_UNREADABLE;
+    tree->leaf_has_overflow = false;
+    for (unsigned i = 0; i < node_count(tree->leaf); i++)
+        tree->leaf_has_overflow |= (load_u16(node_at(tree->leaf, i) + NODE_FLAGS) & NODE_BIG) != 0;
+    return value_is_sound(pages, tree, key) ? OK : ERR_UNREADABLE;
 }
 
 void lmdb_pages_around(int file, const uint8_t *inside, uint64_t last, struct lmdb_pages *pages_out)

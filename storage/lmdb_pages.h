@@ -41,6 +41,7 @@ struct lmdb_tree {
     bool siblings; /* and the leaves beside theirs */
     struct bytes low, high; /* in the map; without bytes: no bound */
     const uint8_t *leaf; /* theirs */
+    bool leaf_has_overflow;
     uint64_t checked[LMDB_DEPTH_MAX]; /* pages, by level */
 };
 #define LMDB_EMPTY UINT64_MAX
