@@ -271,8 +271,8 @@ uint64_t engine_count(const struct engine *engine, uint16_t bucket);
 uint64_t engine_count_range(const struct engine *engine, uint16_t range, uint16_t bucket);
 /* Finds out which keys in memory are new, and so count, for at most 2 ms a turn. True: this is known of all. */
 bool engine_settle(struct engine *engine);
-/* Returns whether that is known of the keys in runs, too. If not, checkpoints find it out for as long as the caller
- * asks every second, and call wake(). */
+/* Returns whether that is known of the keys in runs, too. If not, checkpoints find it out while the caller keeps
+ * asking, and call wake(). */
 bool engine_count_runs(struct engine *engine);
 /* Returns the disk read that engine_settle() waits for, or 0; and about how many keys it has left. */
 uint64_t engine_settle_read(const struct engine *engine, uint64_t *keys_out);

@@ -8,11 +8,12 @@ enum {
     DEPTH = 64,
     BATCH_MIN = 64,
     IDLE_MS = 300000,
-    COUNTS_MS = 2000, /* a caller that waits for exact counts asks more often */
+    COUNTS_MS = 10000, /* of exact counts after a caller has asked for them */
     FUTILE_MS = 1000, /* the pause after a checkpoint whose upkeep had no step, as on a full disk */
     TINY_PAGE_SIZE = 128,
     TINY_DEPTH = 4,
     TINY_IDLE_MS = 4000,
+    TINY_COUNTS_MS = 200,
     YIELDS_FROM_PERCENT = 10, /* of the active memtable: before writers are paced */
 };
 
@@ -25,13 +26,15 @@ enum err engine_open_runs(struct engine *engine)
         .store_min = config->memory,
         .index_max = config->memory / INDEX_SHARE,
         .memtable_bytes = engine->seal_bytes,
-        .idle_ms = IDLE_MS};
+        .idle_ms = IDLE_MS,
+        .counts_ms = COUNTS_MS};
     if (config->tiny_runs) {
         engine->run_limits = (struct run_limits){.page_size = TINY_PAGE_SIZE,
             .batch_min = 1,
             .depth = TINY_DEPTH,
             .index_max = config->memory,
-            .idle_ms = TINY_IDLE_MS};
+            .idle_ms = TINY_IDLE_MS,
+            .counts_ms = TINY_COUNTS_MS};
     }
     TRY(runs_open(config->kv, engine->kv, &engine->runs));
     engine->config.kv = &engine->runs->ops;
@@ -64,7 +67,7 @@ bool engine_count_runs(struct engine *engine)
         (engine->sealed.memtable != NULL && atomic_load(&engine->checkpoint.output.has_guessed));
     /* else the running checkpoint might guess as fast as the caller settles */
     atomic_store(&engine->checkpoint.preparer.looks_up, true);
-    engine->counts_until_ns = engine_now_ns(engine) + COUNTS_MS * MILLISECOND;
+    engine->counts_until_ns = engine_now_ns(engine) + engine->run_limits.counts_ms * MILLISECOND;
     return !is_guessed;
 }
 

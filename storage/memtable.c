@@ -158,8 +158,7 @@ static void record_fill(struct record *record, const struct value *value, bool t
     bool renews = value_lacks_bytes(value);
     if (!renews) progress_copy(record_value(record), value->bytes.at, value->bytes.size);
     record->state = (uint8_t)((record->state & (RECORD_BIG | RECORD_UNORDERED)) |
-        (renews ? RECORD_RENEWAL : 0) | (tombstone ? RECORD_TOMBSTONE : 0) |
-        (value->is_compressed ? RECORD_COMPRESSED : 0));
+        (renews ? RECORD_RENEWAL : 0) | (tombstone ? RECORD_TOMBSTONE : 0));
 }
 
 /* In place if it fits; but a large place is not kept for something small. */
@@ -419,7 +418,6 @@ static inline struct value record_as_value(const struct record *record)
         .expires_ms = record->expires_ms,
         .version = record->version,
         .flags = record->flags,
-        .is_compressed = (record->state & RECORD_COMPRESSED) != 0,
     };
 }
 

@@ -26,7 +26,7 @@ struct value {
     uint64_t version; /* of the record that wrote it: index within the range, or LSN (embedded) */
     uint8_t flags; /* data type */
     bool
-        is_compressed; /* never in the result of a read of the engine or the store: storage/compression.h */
+        is_compressed; /* a read returns such a value only with UNPACK_AS_STORED: storage/compression.h */
     bool was_compressed; /* the read has decompressed it */
     bool is_unindexed; /* in the store: an expiry list has its expiry, and the index has not */
 };

@@ -54,7 +54,6 @@ enum record_state {
     RECORD_TOMBSTONE = 1,
     RECORD_BIG = 2,
     RECORD_DEAD = 4,
-    RECORD_COMPRESSED = 8,
     RECORD_UNORDERED = 16, /* it is in `unordered`, once, and in no leaf */
     RECORD_RENEWAL = 32, /* `value_size` is that of the bytes in an older layer */
 };

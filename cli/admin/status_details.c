@@ -128,6 +128,13 @@ void status_print_details(const json_t *status, const char *node)
            ", checkpoint %" JSON_INTEGER_FORMAT ", %s on disk, %s\n",
         number_of(wal, "last"), number_of(wal, "durable"), number_of(wal, "checkpoint"),
         cli_bytes((double)number_of(wal, "bytes")).text, text_of(status, "io"));
+    const json_t *merge = json_object_get(status, "merge");
+    if (number_of(merge, "runs") > 0) {
+        printf("merges      %" JSON_INTEGER_FORMAT " sorted runs of %s, %" JSON_INTEGER_FORMAT
+               " entries behind\n",
+            number_of(merge, "runs"), cli_bytes((double)number_of(merge, "run_bytes")).text,
+            number_of(merge, "backlog"));
+    }
     print_details(status);
     member_print_table(status);
     print_ranges(json_object_get(status, "ranges"));
