@@ -755,6 +755,61 @@ CONTRACT(the_expiry_index_follows_every_change)
     cr_assert_eq(expired_count(store, 0, INT64_MAX), 0, "deleted");
 }
 
+/* ---- blocks */
+
+static uint64_t block_from(struct store *store, struct kv_read *read, uint64_t number)
+{
+    enum err err = store->ops->block_seek(read, &number);
+    cr_assert(err == OK || err == ERR_NOT_FOUND);
+    return err == OK ? number : 0;
+}
+
+static const uint8_t *admit_if(void *ctx, const struct kv_page *page)
+{
+    return *(bool *)ctx ? page->at : NULL;
+}
+
+CONTRACT(blocks_are_in_order_of_number_and_stay_in_older_snapshots)
+{
+    const struct kv_ops *ops = store->ops;
+    const uint64_t low = 255, high = UINT64_C(1) << 40;
+    static uint8_t large[65520];
+    for (size_t i = 0; i < sizeof large; i++)
+        large[i] = (uint8_t)(i % 251);
+    struct bytes block;
+    struct kv_read *before = reading(store);
+    cr_assert(block_from(store, before, 0) == 0 && ops->block_get(before, low, &block) == ERR_NOT_FOUND);
+    ops->read_end(before);
+    struct kv_write *write = begin(store);
+    cr_assert_eq(ops->block_put(write, high, bytes_of(large, sizeof large)), OK);
+    cr_assert_eq(ops->block_put(write, low, bytes_of_text("small")), OK);
+    cr_assert_eq(ops->commit(write), OK);
+    store_reopen(store);
+    before = reading(store);
+    write = begin(store);
+    cr_assert(ops->block_del(write, low) == OK && ops->block_del(write, low + 1) == OK);
+    cr_assert_eq(ops->commit(write), OK);
+    write = begin(store);
+    cr_assert_eq(ops->block_del(write, high), OK);
+    ops->abort(write);
+
+    cr_assert(block_from(store, before, low) == low && block_from(store, before, low + 1) == high);
+    cr_assert(ops->block_get(before, low, &block) == OK && bytes_equal(block, bytes_of_text("small")));
+    ops->read_end(before);
+    struct kv_read *read = reading(store);
+    cr_assert(block_from(store, read, 0) == high && block_from(store, read, high + 1) == 0);
+    cr_assert_eq(ops->block_get(read, low, &block), ERR_NOT_FOUND);
+    cr_assert(ops->block_get(read, high, &block) == OK && bytes_equal(block, bytes_of(large, sizeof large)));
+    if (ops == &kv_lmdb) cr_assert_eq((uintptr_t)block.at % KV_PAGE_SIZE, KV_BLOCK_FRONT);
+    struct bytes part = bytes_of(block.at + KV_PAGE_SIZE, 100);
+    bool admits = false;
+    struct kv_gate gate = {admit_if, &admits};
+    cr_assert_null(ops->block_admit(read, part, KV_LEAF, &gate));
+    admits = true;
+    cr_assert_eq(ops->block_admit(read, part, KV_LEAF, &gate), part.at);
+    ops->read_end(read);
+}
+
 /* ---- against a model */
 
 enum { MODEL_KEYS = 400 };
@@ -1254,6 +1309,36 @@ Test(kv_lmdb, ordered_loads_leave_full_pages)
     cr_assert_leq((double)used[0], 1.15 * KEYS * 42);
     cr_assert_geq((double)used[1], 1.2 * (double)used[0]);
     free(order);
+}
+
+Test(kv_lmdb, a_repack_fills_the_leaves_and_keeps_their_keys)
+{
+    enum { KEYS = 4000, CHANGED_EVERY = 3 };
+    struct store store;
+    struct kv_stats before, after;
+    store_setup(&store, &kv_lmdb);
+    for (unsigned i = 0; i < KEYS; i += KEYS / 8) { /* in random order, which half fills leaves */
+        struct kv_write *write = begin(&store);
+        for (unsigned n = i; n < i + KEYS / 8; n++)
+            put(&store, write, 1, numbered(0, n * 1777 % KEYS), "a value of some thirty bytes", 0);
+        cr_assert_eq(kv_lmdb.commit(write), OK);
+    }
+    kv_lmdb.stats(store.kv, &before);
+    for (size_t most = 1; most <= 1 << 20; most <<= 20) {
+        struct kv_write *write = begin(&store);
+        cr_assert_eq(kv_lmdb.repack(write, 1, numbered(0, 0), numbered(0, KEYS - 1), most), OK);
+        for (unsigned i = 0; i < KEYS; i += CHANGED_EVERY)
+            put(&store, write, 1, numbered(0, i), "another one of the same size", 0);
+        cr_assert_eq(kv_lmdb.commit(write), OK);
+        kv_lmdb.stats(store.kv, &after);
+        cr_assert_eq(after.used_bytes < before.used_bytes / 10 * 9, most > 1, "%zu", most);
+    }
+    for (unsigned i = 0; i < KEYS; i++) {
+        expect_now(&store, 1, numbered(0, i),
+            i % CHANGED_EVERY == 0 ? "another one of the same size" : "a value of some thirty bytes");
+    }
+    cr_assert_eq(count(&store, 0), KEYS);
+    store_teardown(&store);
 }
 
 /* ---- only the simulated store */

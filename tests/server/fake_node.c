@@ -162,6 +162,11 @@ void node_watch_faults(struct node *node)
     (void)node;
 }
 
+bool node_counted_keys(struct node *node)
+{
+    return node_counted(node);
+}
+
 bool node_counted_roughly(struct node *node)
 {
     return node_counted(node);

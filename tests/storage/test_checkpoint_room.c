@@ -9,6 +9,8 @@
 
 /* The checkpoint's thread looks for room on the disk, and the owner asks for more meanwhile. */
 
+static struct runs runs;
+static const struct run_limits limits;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
 static int begun, ended, allowed = 1; /* looks */
@@ -55,8 +57,12 @@ Test(checkpoint_room, what_is_asked_for_during_a_look_is_looked_for, .timeout = 
     enum { MUCH = 1 << 30 };
     struct kv_ops ops = {.reserve = reserve};
     struct clock clock = clock_real();
-    struct checkpoint_config config = {
-        .ops = &ops, .clock = &clock, .chunk_puts = 1, .background = true};
+    struct checkpoint_config config = {.ops = &ops,
+        .runs = &runs,
+        .limits = &limits,
+        .clock = &clock,
+        .chunk_puts = 1,
+        .background = true};
     struct checkpoint checkpoint;
     cr_assert_eq(checkpoint_init(&checkpoint, &config), OK);
     checkpoint_room_anew(&checkpoint, 1);
@@ -73,8 +79,12 @@ Test(checkpoint_room, a_request_that_is_not_answered_yet_is_no_full_disk, .timeo
     enum { MUCH = 1 << 30 };
     struct kv_ops ops = {.reserve = reserve};
     struct clock clock = clock_real();
-    struct checkpoint_config config = {
-        .ops = &ops, .clock = &clock, .chunk_puts = 1, .background = true};
+    struct checkpoint_config config = {.ops = &ops,
+        .runs = &runs,
+        .limits = &limits,
+        .clock = &clock,
+        .chunk_puts = 1,
+        .background = true};
     struct checkpoint checkpoint;
     cr_assert_eq(checkpoint_init(&checkpoint, &config), OK);
     cr_assert_eq(checkpoint_room(&checkpoint, MUCH), ERR_AGAIN);
@@ -109,8 +119,13 @@ Test(checkpoint_room, a_write_does_not_wait_for_a_reserve_that_started_small, .t
     struct kv_ops ops = {
         .reserve = reserve_at_once_for_owner, .stats = empty_stats, .growth = growth};
     struct clock clock = clock_real();
-    struct checkpoint_config config = {
-        .ops = &ops, .clock = &clock, .chunk_puts = 1, .background = true, .starts_small = true};
+    struct checkpoint_config config = {.ops = &ops,
+        .runs = &runs,
+        .limits = &limits,
+        .clock = &clock,
+        .chunk_puts = 1,
+        .background = true,
+        .starts_small = true};
     struct checkpoint checkpoint;
     owner = pthread_self();
     allow(0);

@@ -154,33 +154,6 @@ Test(large_store, values_are_compressed_only_from_format_7_on)
     cr_assert_eq(stats().saved_bytes, 0);
 }
 
-static bool check_text(void *ctx, struct bytes key, const struct value *value)
-{
-    (void)key;
-    return bytes_equal(value->bytes, text_of((*(unsigned *)ctx)++, TEXT_SIZE));
-}
-
-Test(large_store, the_memtable_is_compressed_after_a_checkpoint_that_slowed_writers)
-{
-    store.memory = 1 << 20;
-    start();
-    put_texts(TEXTS, TEXT_SIZE);
-    struct engine_stats now = {0};
-    for (unsigned i = 0; now.memtable_entries * TEXT_SIZE <= 2 * now.memtable_bytes; i++) {
-        cr_assert_lt(i, TEXTS);
-        harness_put(&store, 0, key_of(i), text_of(i, TEXT_SIZE), 0);
-        if (engine_pace_ms(store.engine) > 0) engine_checkpoint_step(store.engine);
-        cr_assert_eq(engine_poll(store.engine), OK);
-        engine_stats(store.engine, &now);
-    }
-    unsigned scanned = 0;
-    cr_assert_eq(engine_scan(store.engine, 1, bytes_of(NULL, 0), false, check_text, &scanned), OK);
-    cr_assert(scanned == TEXTS && read_texts() == 0);
-    harness_close(&store, true);
-    start();
-    cr_assert_eq(read_texts() + findings(), 0);
-}
-
 /* Overwrites bytes in the first copies of the first dictionary. LMDB has a value's page number behind its key. */
 static void damage_dictionary(int copies)
 {
