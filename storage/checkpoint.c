@@ -191,7 +191,6 @@ void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job
     clearing_start(&checkpoint->clearing, job->memtable, job->stored);
     atomic_store(&checkpoint->merged, 0);
     upkeep_start(&checkpoint->upkeep, &job->orders);
-    atomic_store(&checkpoint->may_merge, runs_totals(checkpoint->config.runs).runs > 0);
     atomic_store(&checkpoint->total, total_work(checkpoint));
     checkpoint->entries = 0;
     atomic_store(&checkpoint->output.has_guessed, false);
@@ -336,15 +335,6 @@ static enum err step_metas(struct checkpoint *checkpoint, struct step *step)
     return OK;
 }
 
-/* A journal from before a crash is applied first. The job has one for its merges, and one for its entries. */
-static bool applies_journal(const struct checkpoint *checkpoint, const struct step *step)
-{
-    const struct expiry_journal *journal = checkpoint->config.journal;
-    return journal->committed.pages > 0 &&
-        (journal->is_recovered || step->at.range == checkpoint->config.table->ranges ||
-            (step->at.has_merged && atomic_load(&checkpoint->may_merge)));
-}
-
 /* A full disk has no room for a journal. */
 static bool may_defer_expiry(const struct checkpoint *checkpoint)
 {
@@ -356,19 +346,27 @@ static bool is_clearing(const struct checkpoint *checkpoint)
     return checkpoint->position.cleared.done < checkpoint->clearing.buckets.count;
 }
 
+/* A journal from before a crash is applied first. The job has one for its merges, and one for its entries. */
 static enum err step_choose(struct checkpoint *checkpoint, struct step *step)
 {
-    step->kind = checkpoint->config.journal->is_recovered ? STEP_JOURNAL
-        : is_clearing(checkpoint)                         ? STEP_CLEARING
-                                                          : STEP_UPKEEP;
+    const struct expiry_journal *journal = checkpoint->config.journal;
+    struct range_table *table = checkpoint->config.table;
+    struct checkpoint_position *at = &step->at;
+    step->kind = journal->is_recovered ? STEP_JOURNAL : is_clearing(checkpoint) ? STEP_CLEARING : STEP_UPKEEP;
     if (step->kind != STEP_UPKEEP) return OK;
-    if (!step->at.has_merged) {
+    if (at->phase == PHASE_UPKEEP) {
         TRY(upkeep_read(&checkpoint->upkeep, step->weight_max, is_short_of_room(checkpoint)));
         if (checkpoint->upkeep.step != UPKEEP_NONE) return OK;
-        step->at.has_merged = checkpoint->position.has_merged = true;
+        at->phase = PHASE_JOURNAL;
     }
-    step->kind = applies_journal(checkpoint, step) ? STEP_JOURNAL : STEP_ENTRIES;
-    if (step->kind == STEP_ENTRIES) atomic_store(&checkpoint->may_merge, false);
+    if (at->phase == PHASE_JOURNAL && (journal->committed.pages == 0 || checkpoint->upkeep.paid == 0)) {
+        at->phase = PHASE_ENTRIES;
+        for (uint32_t range = 0; range < table->ranges; range++)
+            table->slots[range].is_journaled = false;
+    }
+    checkpoint->position.phase = at->phase; /* also if this step fails */
+    bool applies = at->phase == PHASE_JOURNAL || (at->range == table->ranges && journal->committed.pages > 0);
+    step->kind = applies ? STEP_JOURNAL : STEP_ENTRIES;
     return OK;
 }
 
@@ -393,15 +391,16 @@ static enum err step_prepare(struct checkpoint *checkpoint, struct step *step)
     return err;
 }
 
-/* A range that is being replaced must have no changes in the journal. */
+/* The install of a snapshot waits while the journal has changes for its range, so it gets no further ones. */
 static enum err step_upkeep(struct checkpoint *checkpoint, struct step *step)
 {
     struct expiry_journal *journal = checkpoint->config.journal;
-    struct range_meta meta =
-        range_table_wanted(checkpoint->config.table, checkpoint->upkeep.merge.merge.range);
-    if (may_defer_expiry(checkpoint) && (meta.flags & RANGE_META_INSTALLING) == 0)
+    struct range_table *table = checkpoint->config.table;
+    uint16_t range = checkpoint->upkeep.merge.merge.range;
+    if (may_defer_expiry(checkpoint) && (range_table_wanted(table, range).flags & RANGE_META_INSTALLING) == 0)
         checkpoint->config.ops->defer_expiry(step->write, &journal->changes);
     TRY(upkeep_write(&checkpoint->upkeep, step->write, is_short_of_room(checkpoint)));
+    table->slots[range].is_journaled |= journal->changes.size > 0;
     return expiry_journal_append(journal, step->write);
 }
 

@@ -60,7 +60,7 @@ struct checkpoint_job {
 /* How much of a job is in the store. */
 struct checkpoint_position {
     struct clearing_position cleared;
-    bool has_merged; /* the upkeep is done */
+    enum { PHASE_UPKEEP, PHASE_JOURNAL /* of the merges */, PHASE_ENTRIES } phase; /* after the clearing */
     uint64_t listed; /* entries in runs that have an expiry */
     uint32_t range; /* entries of lower ranges are in the store */
     uint16_t key_size; /* and those of `range` up to this key */
@@ -76,7 +76,6 @@ struct checkpoint {
     struct checkpoint_position position; /* written by the worker, under the lock */
     struct clearing clearing; /* comes before the memtable's entries */
     struct upkeep upkeep;
-    atomic_bool may_merge; /* so the journal may get changes for any range */
     struct preparer preparer;
     struct run_output output;
     uint64_t weight; /* of the next step; the worker's alone */

@@ -329,7 +329,7 @@ static void maintain(struct engine *engine)
         engine_publish(engine);
         if (!engine->active.used) engine_reserve_anew(engine); /* the reserve may shrink */
     }
-    if (atomic_load(&engine->checkpoint.may_merge)) engine_hurry_upkeep(engine, active_is_due(engine));
+    if (engine->sealed.memtable != NULL && engine->run_totals.generation > 0) engine_hurry_upkeep(engine, active_is_due(engine));
     if (engine->sealed.memtable == NULL && (active_is_due(engine) || engine_upkeep_is_due(engine))) {
         enum err err = engine_seal(engine);
         if (err != OK)
@@ -519,6 +519,7 @@ static void install_ended(void *ctx, uint16_t range, enum err result, const stru
     engine_read_done(engine);
     row_cache_clear(&engine->cache);
     engine_load_counts(engine, range);
+    tally_drop(&engine->wrong_guesses, range);
     engine_expiry_restart(engine);
 }
 
@@ -761,7 +762,7 @@ void engine_checkpoint_forget(struct engine *engine, const void *ctx)
 bool engine_range_in_memory(const struct engine *engine, uint16_t range)
 {
     ASSERT(range <= engine->config.ranges);
-    if (engine->journal.is_recovered || atomic_load(&engine->checkpoint.may_merge)) return true;
+    if (engine->journal.is_recovered) return true;
     const struct memtable *memtables[] = {engine->active.memtable, engine->sealed.memtable};
     for (int i = 0; i < 2; i++) {
         if (memtables[i] == NULL) continue;

@@ -257,7 +257,8 @@ struct engine_keys {
      * which each() sets it to true are. */
     bool *is_listed;
 };
-/* As engine_scan() and engine_cursor_open(), which they are if `keys` is NULL. */
+/* As engine_scan() and engine_cursor_open(), for a caller that stops at the first key beyond the bucket of `from`. `keys`
+ * may be NULL. each() also gets some of many deleted keys, with the value NULL, so that it can end a long walk. */
 enum err engine_scan_keys(struct engine *engine, uint16_t range, struct bytes from, bool after,
     const struct engine_keys *keys,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
@@ -265,15 +266,17 @@ enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct b
     bool after, const struct engine_keys *keys, struct engine_cursor **cursor_out) MUST_CHECK;
 
 /* Number of keys of a bucket (expired ones not yet removed included), in all data ranges of this node, or in one:
- * exact if engine_settle() and then engine_count_runs() have returned true in this turn. Else it is an estimate, which
- * is not 0 if there are keys. A bucket that has no runs needs only the first call, and is never counted too low. */
+ * exact if engine_settle() and then engine_count_runs() have returned true in this turn, else perhaps too high. Only
+ * clients' buckets need the second call. */
 uint64_t engine_count(const struct engine *engine, uint16_t bucket);
 uint64_t engine_count_range(const struct engine *engine, uint16_t range, uint16_t bucket);
+/* Returns an estimate of how many keys of that count are in runs, and counted twice. */
+uint64_t engine_wrong_guesses(const struct engine *engine, uint16_t range, uint16_t bucket);
 /* Finds out which keys in memory are new, and so count, for at most 2 ms a turn. True: this is known of all. */
 bool engine_settle(struct engine *engine);
-/* Returns whether that is known of the keys in runs, too. If not, checkpoints find it out while the caller keeps
- * asking, and call wake(). */
-bool engine_count_runs(struct engine *engine);
+/* Returns whether that is known of the keys that a client's bucket has in runs; from NODE_BUCKETS_MAX on, of all
+ * buckets. If not, checkpoints find it out while the caller keeps asking, and call wake(). */
+bool engine_count_runs(struct engine *engine, uint16_t bucket);
 /* Returns the disk read that engine_settle() waits for, or 0; and about how many keys it has left. */
 uint64_t engine_settle_read(const struct engine *engine, uint64_t *keys_out);
 /* Whether the key exists, expired or not. */

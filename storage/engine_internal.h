@@ -95,9 +95,11 @@ struct engine {
     struct checkpoint checkpoint;
     struct runs *runs; /* config.kv are its calls */
     struct run_limits run_limits;
-    struct run_totals run_totals; /* before the running checkpoint, like the next two */
+    struct run_totals run_totals; /* before the running checkpoint, like the next three */
     uint64_t keys_below_runs;
     struct tally wrong_guesses; /* about so many keys of `stored` are counted twice */
+    bool guessed_buckets[NODE_BUCKETS_MAX]; /* of clients */
+    uint16_t counted_bucket; /* as for engine_count_runs() */
     bool allows_runs;
     uint64_t runs_chosen_ns; /* when a checkpoint last preferred a run to the tree */
     uint64_t counts_until_ns; /* so long somebody waits for exact numbers of keys */

@@ -178,7 +178,7 @@ struct engine_cursor {
     enum unpack unpacks;
     uint16_t range;
     bool cleared; /* some layer in memory has cleared a bucket of the range */
-    enum err store_error; /* OK, or ERR_CORRUPT for the store's current key */
+    enum err store_error; /* for the store's current key: OK, ERR_CORRUPT, or ERR_AGAIN if it is deleted */
 };
 
 static void load_memory(struct engine_cursor *cursor, int layer)
@@ -188,9 +188,9 @@ static void load_memory(struct engine_cursor *cursor, int layer)
 
 static enum err load_store(struct engine_cursor *cursor, enum err err)
 {
-    cursor->have[STORE] = err == OK || err == ERR_CORRUPT;
-    cursor->store_error = err == ERR_CORRUPT ? ERR_CORRUPT : OK;
-    cursor->entry[STORE].tombstone = false;
+    cursor->have[STORE] = err == OK || err == ERR_CORRUPT || err == ERR_AGAIN;
+    cursor->store_error = cursor->have[STORE] ? err : OK;
+    cursor->entry[STORE].tombstone = err == ERR_AGAIN;
     return cursor->have[STORE] || err == ERR_NOT_FOUND ? OK : err;
 }
 
@@ -207,8 +207,8 @@ static void advance_layer(struct engine_cursor *cursor, int layer, enum err *err
     }
 }
 
-enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct bytes from,
-    bool after, const struct engine_keys *keys, struct engine_cursor **cursor_out)
+static enum err open_cursor(struct engine *engine, uint16_t range, struct bytes from, bool after,
+    bool is_for_bucket, const struct engine_keys *keys, struct engine_cursor **cursor_out)
 {
     TRY(engine_reading(engine));
     TRY(memtable_order(engine->active.memtable));
@@ -229,12 +229,14 @@ enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct b
         free(cursor);
         return err;
     }
+    struct kv_skim skim = {.is_for_bucket = is_for_bucket};
     if (keys != NULL) {
         cursor->unpacks = UNPACK_NONE;
-        size_t checked = keys->is_listed != NULL ? 1 : CHECKED_MAX;
-        ops->cursor_skim(
-            cursor->store, (struct kv_skim){checked, keys->now_ms, keys->unwanted_types});
+        skim.size = keys->is_listed != NULL ? 1 : CHECKED_MAX;
+        skim.now_ms = keys->now_ms;
+        skim.unwanted_types = keys->unwanted_types;
     }
+    ops->cursor_skim(cursor->store, skim);
     struct memtable_entry *entry = &cursor->entry[STORE];
     engine->decompressor->unpacks = cursor->unpacks;
     err = load_store(cursor, ops->cursor_seek(cursor->store, from, &entry->key, &entry->value));
@@ -256,7 +258,13 @@ enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct b
 enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes from, bool after,
     struct engine_cursor **cursor_out)
 {
-    return engine_cursor_open_keys(engine, range, from, after, NULL, cursor_out);
+    return open_cursor(engine, range, from, after, false, NULL, cursor_out);
+}
+
+enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct bytes from,
+    bool after, const struct engine_keys *keys, struct engine_cursor **cursor_out)
+{
+    return open_cursor(engine, range, from, after, true, keys, cursor_out);
 }
 
 /* whether a newer layer's clearing of the key's bucket hides it */
@@ -340,10 +348,11 @@ static enum err next_of_layers(
         if (winner < 0) return ERR_NOT_FOUND;
         const struct memtable_entry *entry = &cursor->entry[winner];
         bool is_hidden = hidden(cursor, winner, entry->key);
-        if (is_hidden && winner == STORE && cursor->store_error == OK)
+        if (is_hidden && winner == STORE && cursor->store_error != ERR_CORRUPT)
             TRY(skip_stored_bucket(cursor));
-        if (entry->tombstone || is_hidden) continue;
+        if (is_hidden || (entry->tombstone && winner != STORE)) continue;
         *key_out = entry->key;
+        if (entry->tombstone) return ERR_AGAIN;
         int source = layer_with_bytes(cursor, winner);
         if (source == LAYERS || (source == STORE && cursor->store_error != OK)) {
             damage_note(cursor->engine->damage, cursor->range, entry->key);
@@ -355,7 +364,8 @@ static enum err next_of_layers(
     }
 }
 
-enum err engine_cursor_next(
+/* ERR_AGAIN: the key is one of many deleted ones. */
+static enum err next_or_deleted(
     struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out)
 {
     struct decompressor *decompressor = cursor->engine->decompressor;
@@ -365,6 +375,15 @@ enum err engine_cursor_next(
         ? next_of_store(cursor, key_out, value_out)
         : next_of_layers(cursor, key_out, value_out);
     decompressor->unpacks = UNPACK_ALL;
+    return err;
+}
+
+enum err engine_cursor_next(
+    struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out)
+{
+    enum err err;
+    for (size_t count = 0; (err = next_or_deleted(cursor, key_out, value_out)) == ERR_AGAIN;)
+        progress_count(count++);
     return err;
 }
 
@@ -385,24 +404,21 @@ static bool is_damaged(struct engine_cursor *cursor, struct bytes key)
     return true;
 }
 
-enum err engine_scan_keys(struct engine *engine, uint16_t range, struct bytes from, bool after,
-    const struct engine_keys *keys,
+/* Closes the cursor. */
+static enum err scan(struct engine_cursor *cursor, bool *is_listed,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
 {
-    struct engine_cursor *cursor;
-    TRY(engine_cursor_open_keys(engine, range, from, after, keys, &cursor));
-    bool *is_listed = keys != NULL ? keys->is_listed : NULL;
     enum err damage = OK, err;
     for (size_t count = 0;; progress_count(count++)) {
         struct bytes key;
         struct value value;
-        err = engine_cursor_next(cursor, &key, &value);
+        err = next_or_deleted(cursor, &key, &value);
         if (err == ERR_CORRUPT) {
             damage = err;
             continue;
         }
-        if (err != OK) break;
-        bool goes_on = each(ctx, key, &value);
+        if (err != OK && err != ERR_AGAIN) break;
+        bool goes_on = each(ctx, key, err == OK ? &value : NULL);
         if (is_listed != NULL && *is_listed) {
             *is_listed = false;
             if (is_damaged(cursor, key)) damage = ERR_CORRUPT;
@@ -410,14 +426,25 @@ enum err engine_scan_keys(struct engine *engine, uint16_t range, struct bytes fr
         if (!goes_on) break;
     }
     engine_cursor_close(cursor);
-    if (err != OK && err != ERR_NOT_FOUND) return err;
+    if (err != OK && err != ERR_AGAIN && err != ERR_NOT_FOUND) return err;
     return damage;
 }
 
 enum err engine_scan(struct engine *engine, uint16_t range, struct bytes from, bool after,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
 {
-    return engine_scan_keys(engine, range, from, after, NULL, each, ctx);
+    struct engine_cursor *cursor;
+    TRY(engine_cursor_open(engine, range, from, after, &cursor));
+    return scan(cursor, NULL, each, ctx);
+}
+
+enum err engine_scan_keys(struct engine *engine, uint16_t range, struct bytes from, bool after,
+    const struct engine_keys *keys,
+    bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
+{
+    struct engine_cursor *cursor;
+    TRY(engine_cursor_open_keys(engine, range, from, after, keys, &cursor));
+    return scan(cursor, keys != NULL ? keys->is_listed : NULL, each, ctx);
 }
 
 /* ---- counting ---- */
@@ -515,10 +542,7 @@ static int64_t count_range(const struct engine *engine, uint16_t range, uint16_t
         keys += tally_get(memtable_keys(sealed), range, bucket);
         if (memtable_cleared(sealed, range, bucket)) return keys;
     }
-    keys += tally_get(&engine->stored, range, bucket);
-    if (keys <= 0 || !engine->run_totals.is_guessed) return keys;
-    int64_t estimate = keys - tally_get(&engine->wrong_guesses, range, bucket);
-    return estimate > 0 ? estimate : 1;
+    return keys + tally_get(&engine->stored, range, bucket);
 }
 
 bool engine_settle(struct engine *engine)
@@ -544,6 +568,15 @@ uint64_t engine_count_range(const struct engine *engine, uint16_t range, uint16_
     ASSERT(range <= engine->config.ranges);
     int64_t keys = count_range(engine, range, bucket);
     return keys < 0 ? 0 : (uint64_t)keys;
+}
+
+uint64_t engine_wrong_guesses(const struct engine *engine, uint16_t range, uint16_t bucket)
+{
+    const struct memtable *sealed = engine->sealed.memtable;
+    if (memtable_cleared(engine->active.memtable, range, bucket) ||
+        (sealed != NULL && memtable_cleared(sealed, range, bucket)))
+        return 0;
+    return (uint64_t)tally_get(&engine->wrong_guesses, range, bucket);
 }
 
 struct bytes engine_random_key(

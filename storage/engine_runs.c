@@ -1,3 +1,4 @@
+#include "base/stored.h"
 #include "base/units.h"
 #include "storage/engine_internal.h"
 
@@ -61,14 +62,25 @@ static bool wants_counts(const struct engine *engine)
     return engine_now_ns(engine) < engine->counts_until_ns;
 }
 
-bool engine_count_runs(struct engine *engine)
+static bool is_guessed(const struct engine *engine, uint16_t bucket)
 {
-    bool is_guessed = engine->run_totals.is_guessed ||
-        (engine->sealed.memtable != NULL && atomic_load(&engine->checkpoint.output.has_guessed));
+    return bucket < NODE_BUCKETS_MAX ? engine->guessed_buckets[bucket] : engine->run_totals.is_guessed;
+}
+
+/* Buckets are recounted one at a time. */
+static bool awaits_recount(const struct engine *engine)
+{
+    return is_guessed(engine, engine->counted_bucket) && wants_counts(engine);
+}
+
+bool engine_count_runs(struct engine *engine, uint16_t bucket)
+{
+    if (!awaits_recount(engine)) engine->counted_bucket = bucket;
     /* else the running checkpoint might guess as fast as the caller settles */
     atomic_store(&engine->checkpoint.preparer.looks_up, true);
     engine->counts_until_ns = engine_now_ns(engine) + engine->run_limits.counts_ms * MILLISECOND;
-    return !is_guessed;
+    return !is_guessed(engine, bucket) &&
+        !(engine->sealed.memtable != NULL && atomic_load(&engine->checkpoint.output.has_guessed));
 }
 
 static void load_stacks(struct engine *engine)
@@ -77,10 +89,12 @@ static void load_stacks(struct engine *engine)
     tally_deinit(&engine->wrong_guesses);
     tally_init(&engine->wrong_guesses, engine->config.ranges + 1);
     engine->keys_below_runs = 0;
+    memset(engine->guessed_buckets, set == NULL && engine->run_totals.is_guessed, sizeof engine->guessed_buckets);
     for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
         const struct run_stack *stack = &set->stacks.at[i];
         int64_t in_tree = tally_get(&engine->stored, stack->range, stack->bucket) - stack->keys;
         engine->keys_below_runs += in_tree > 0 ? (uint64_t)in_tree : 0;
+        engine->guessed_buckets[stored_decode(stack->bucket).owner] |= run_stack_is_guessed(stack);
         int64_t *wrong = stack->samples > 0 ? tally_bucket(&engine->wrong_guesses, stack->bucket) : NULL;
         uint64_t guesses = run_array_entries(&stack->runs, stack->counted, stack->guessed);
         if (wrong != NULL) wrong[stack->range] = (int64_t)(guesses * stack->samples_old / stack->samples);
@@ -137,7 +151,7 @@ static bool is_idle(const struct engine *engine)
 bool engine_upkeep_is_due(const struct engine *engine)
 {
     if (!engine_has_runs(engine)) return false;
-    bool counts = engine->run_totals.is_guessed && wants_counts(engine);
+    bool counts = awaits_recount(engine);
     if (engine_now_ns(engine) < engine->upkeep_due_ns && !(counts && !is_short_of_room(engine))) return false;
     /* without writes there are no other checkpoints */
     return counts || must_drain(engine) ||
@@ -156,9 +170,10 @@ void engine_plan_runs(struct engine *engine, struct checkpoint_job *job)
     job->orders = (struct upkeep_orders){.entries = job->routing.may_choose ? memtable_count(job->memtable) : 0,
         .now_ms = engine->expired_until,
         .drains = must_drain(engine) || is_short_of_room(engine) || is_idle(engine),
-        .counts = wants_counts(engine)};
+        .counts = awaits_recount(engine),
+        .counted_bucket = engine->counted_bucket};
     /* in a store that fits the page cache, a lookup costs little */
-    job->looks_up = job->orders.counts || stats.used_bytes < engine->config.machine_memory / 2;
+    job->looks_up = wants_counts(engine) || stats.used_bytes < engine->config.machine_memory / 2;
 }
 
 void engine_hurry_upkeep(struct engine *engine, bool is_next_due)
@@ -171,7 +186,7 @@ void engine_hurry_upkeep(struct engine *engine, bool is_next_due)
 
 bool engine_waits_for_upkeep(const struct engine *engine)
 {
-    return engine_has_runs(engine) && (must_drain(engine) || (engine->run_totals.is_guessed && wants_counts(engine)));
+    return engine_has_runs(engine) && (must_drain(engine) || awaits_recount(engine));
 }
 
 /* ---- figures ---- */

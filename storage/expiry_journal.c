@@ -136,7 +136,7 @@ static struct bytes read_page(struct expiry_journal *journal, struct kv_read *re
     return bytes_of(NULL, 0);
 }
 
-/* Changes with the same time were appended in order of range and key, as the index has them. */
+/* Changes with the same time were appended in order of range and key, as the index has them; those of merges nearly so. */
 static int by_index_order(const void *a, const void *b)
 {
     const struct journal_place *one = a, *other = b;
@@ -171,8 +171,10 @@ static void read_index_ahead(const struct expiry_journal *journal, struct kv_rea
     for (struct bytes rest = buffer_view(&journal->changes); rest.size > 0;) {
         struct kv_ahead batch[KV_AHEAD_MAX];
         size_t count = 0;
-        for (struct change change; count < KV_AHEAD_MAX && next_change(&rest, &change);)
-            batch[count++] = (struct kv_ahead){.key = change.entry, .removes = !change.adds};
+        for (struct change change; count < KV_AHEAD_MAX && next_change(&rest, &change);) {
+            if (count == 0 || bytes_compare(batch[count - 1].key, change.entry) < 0)
+                batch[count++] = (struct kv_ahead){.key = change.entry, .removes = !change.adds};
+        }
         journal->ops->read_ahead(read, KV_EXPIRY_INDEX, batch, count, false);
     }
 }

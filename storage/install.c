@@ -25,6 +25,7 @@
 enum {
     BATCH_BYTES = 1 << 20, /* worth a transaction */
     QUEUE_BYTES = 32 << 20, /* of all installs together */
+    JOURNAL_WAIT_NS = 10000000,
     LOADS_MAX = 16, /* installs in a transaction */
 };
 
@@ -91,6 +92,7 @@ struct reset {
     const struct streams_config *config;
     uint16_t range;
     bool done;
+    bool waits; /* for a checkpoint to apply its journal */
 };
 
 static enum err fill_reset(void *ctx, struct kv_write *write)
@@ -98,6 +100,8 @@ static enum err fill_reset(void *ctx, struct kv_write *write)
     struct reset *reset = ctx;
     const struct kv_ops *ops = reset->config->ops;
     struct range_table *table = reset->config->table;
+    reset->waits = table->slots[reset->range].is_journaled;
+    if (reset->waits) return OK;
     TRY(ops->range_reset(write, reset->range, reset->config->chunk_puts, &reset->done));
     struct range_meta meta = range_table_wanted(table, reset->range);
     meta.flags |= RANGE_META_INSTALLING;
@@ -219,6 +223,8 @@ static void step_reset(struct sinks *sinks, struct install *install)
         end(install, err);
     } else if (reset.done) {
         install->phase = PHASE_LOAD;
+    } else if (reset.waits && sinks->config.background) {
+        thread_wait_for(&sinks->thread, JOURNAL_WAIT_NS);
     }
 }
 

@@ -121,6 +121,9 @@ struct kv_skim {
     size_t size; /* those with more stored bytes; 0: none */
     int64_t now_ms; /* but not those that have expired by then */
     uint32_t unwanted_types; /* nor those of these types: a bit for each */
+    /* The caller stops at the first key beyond the bucket that it seeks, which may be wrong. It also accepts ERR_AGAIN
+     * from a move: the cursor has passed many deleted keys, of which it gives the last, and can go on. */
+    bool is_for_bucket;
 };
 
 struct kv_ops {

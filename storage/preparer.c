@@ -8,7 +8,6 @@
 enum {
     BATCH_BYTES = 8 << 20, /* of compressed values; two batches are in memory */
     RUN_ENTRY_BYTES = 32, /* beside key and value */
-    SAMPLE_EVERY = 1024, /* of the keys for runs is looked up, for an estimate of the others */
 };
 
 static uint64_t end_of(const struct prepared_batch *batch)
@@ -56,7 +55,7 @@ static enum run_knowledge knowledge_of(const struct preparer *self, const struct
 {
     if (atomic_load_explicit(&self->looks_up, memory_order_relaxed) || memtable_is_settled(entry))
         return RUN_KNOWS;
-    return run_hash(entry->key) % SAMPLE_EVERY == 0 ? RUN_SAMPLES : RUN_GUESSES;
+    return run_is_sample(entry->key) ? RUN_SAMPLES : RUN_GUESSES;
 }
 
 /* Fills the next batch with entries of this weight, and decides where they go. */

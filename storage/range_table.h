@@ -20,6 +20,7 @@ struct range_slot {
     struct range_meta stored;
     struct range_meta written; /* by the transaction under way */
     bool in_store; /* range_table_load() has found a meta */
+    bool is_journaled; /* the expiry journal has changes of a merge for the range */
     bool touched; /* `written` is valid */
 };
 

@@ -269,6 +269,7 @@ static bool walk_committed(void *ctx, struct bytes stored, const struct value *v
     walk->position->range = walk->range;
     walk->position->key_size = (uint16_t)key.size;
     memcpy(walk->position->key, key.at, key.size);
+    if (value == NULL) return true;
     struct value shown; /* a copy would stall on the stores that have just made the value */
     if (walk->view == NODE_PENDING) {
         const struct pending_entry *entry;
@@ -514,10 +515,21 @@ bool node_counted(struct node *node)
     return false;
 }
 
-bool node_counted_keys(struct node *node)
+uint64_t node_estimate(struct node *node, uint16_t only_range, uint16_t bucket, uint64_t count)
+{
+    uint16_t first = only_range == 0 ? 1 : only_range, stored = node_stored_bucket(node, first, bucket);
+    uint32_t last = only_range == 0 ? node->config.ranges : only_range;
+    uint64_t wrong = 0;
+    for (uint32_t range = first; range <= last && count > 0; range++)
+        wrong += engine_wrong_guesses(node->host.engine, (uint16_t)range, stored);
+    return count > wrong ? count - wrong : count > 0;
+}
+
+bool node_counted_keys(struct node *node, uint16_t bucket)
 {
     struct engine *engine = node->host.engine;
-    if (engine_count_runs(engine) && node_counted(node) && engine_count_runs(engine)) return true;
+    /* the running checkpoint may guess while the memtables are settled */
+    if (engine_count_runs(engine, bucket) && node_counted(node) && engine_count_runs(engine, bucket)) return true;
     node->requests.lacks_counts = true;
     return false;
 }

@@ -72,11 +72,13 @@ enum err node_page_keys(struct node *node, uint16_t only_range, uint16_t bucket,
  * call again in the next turn. An RPC whose evaluation then returns false waits for the count with an extended
  * deadline. Until that deadline is near, it does not block the later RPCs of its origin. */
 bool node_counted(struct node *node);
-/* The same for clients' buckets too, which may take long in a store with sorted runs. */
-bool node_counted_keys(struct node *node);
+/* The same for a client's bucket too, or for NODE_ALL_BUCKETS. That may take long in a store with sorted runs. */
+bool node_counted_keys(struct node *node, uint16_t bucket);
+/* For reports: turns the node_count() of a client's bucket into an estimate, which may also be too low but not 0. */
+uint64_t node_estimate(struct node *node, uint16_t only_range, uint16_t bucket, uint64_t count);
 /* For reports: also true if an exact count needs many disk reads. Overwritten keys then count twice. */
 bool node_counted_roughly(struct node *node);
-/* Returns the number of keys in a bucket, including expired ones that are not removed yet. It is 0 only if there are none.
+/* Returns the number of keys in a bucket, including expired ones that are not removed yet. It is never too low.
  * `only_range` is as in node_page(). */
 uint64_t node_count(struct node *node, enum node_view view, uint16_t only_range, uint16_t bucket);
 

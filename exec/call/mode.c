@@ -61,5 +61,6 @@ const struct mode *mode_any_leaderless(const struct node *node)
 
 uint64_t mode_count_keys(struct op_host *host, uint16_t range, uint16_t bucket)
 {
-    return mode_of(host->node, bucket)->store->count(host, NODE_COMMITTED, range, bucket);
+    uint64_t count = mode_of(host->node, bucket)->store->count(host, NODE_COMMITTED, range, bucket);
+    return node_estimate(host->node, range, bucket, count);
 }

@@ -369,9 +369,11 @@ static struct plan check_room(
 /* DBSIZE is exact. Reports such as INFO, which read no keys, do not wait long for the disk. */
 static struct plan check_counted(const struct call *call, const struct needs *needs)
 {
-    bool is_report = (needs->flags & COMMAND_READ) == 0;
-    if ((is_report ? node_counted_roughly : node_counted_keys)(call->node)) return plan_of(PLAN_PASS);
-    return plan_wait(RETRY_TIME);
+    uint32_t own = call->command->flags;
+    bool is_report = (own & COMMAND_READ) == 0 && (needs->flags & COMMAND_KEYSPACE) == 0;
+    uint16_t bucket = (own & COMMAND_KEYSPACE) != 0 ? call->bucket : NODE_ALL_BUCKETS;
+    return plan_wait_if(
+        !(is_report ? node_counted_roughly(call->node) : node_counted_keys(call->node, bucket)), RETRY_TIME);
 }
 
 /* Checks that this node has all that it needs for its own part of a plan. */

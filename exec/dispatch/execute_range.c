@@ -387,7 +387,7 @@ static bool clear_range(struct op_host *host, uint16_t bucket, struct codec_read
 /* Only INFO asks for the counts of all buckets. */
 static bool has_counts(struct node *node, enum forward_kind kind, uint16_t bucket)
 {
-    if (kind == FORWARD_COUNT && bucket != ALL_BUCKETS) return node_counted_keys(node);
+    if (kind == FORWARD_COUNT && bucket != ALL_BUCKETS) return node_counted_keys(node, bucket);
     return (kind != FORWARD_COUNT && kind != FORWARD_RANDOM) || node_counted_roughly(node);
 }
 

@@ -97,7 +97,8 @@ static bool visit(void *ctx, struct bytes key, const struct value *value)
 
 static uint64_t count_keys(struct node *node, uint16_t range, uint16_t bucket)
 {
-    return node_is_database(node, bucket) ? node_count(node, NODE_COMMITTED, range, bucket) : 0;
+    if (!node_is_database(node, bucket)) return 0;
+    return node_estimate(node, range, bucket, node_count(node, NODE_COMMITTED, range, bucket));
 }
 
 /* Returns the cost. What cannot be read is left out. */

@@ -166,7 +166,7 @@ static bool execute_look(
         return false;
     quota_turn(host);
     if (!node_use(node, execution->range, bucket, &use)) {
-        if (!node_counted(node)) return false;
+        if (!node_counted_keys(node, bucket)) return false;
         use.of[QUOTA_KEYS] = (int64_t)node_count(node, NODE_PENDING, execution->range, bucket);
         use.of[QUOTA_BYTES] = 0; /* a part of them would pass for the whole */
     }

@@ -141,7 +141,7 @@ static struct plan check_lock(struct call *call, uint16_t database, const struct
     if (migration_read(node, NODE_COMMITTED, &committed) != OK || committed.stamp != old->stamp)
         return plan_wait(RETRY_ORDER);
     if (node_count(node, NODE_PENDING, SHARED_RANGE, bucket) == 0) return plan_of(PLAN_PASS);
-    PLAN_TRY(plan_wait_if(!node_counted_keys(node), RETRY_TIME));
+    PLAN_TRY(plan_wait_if(!node_counted_keys(node, bucket), RETRY_TIME));
     return plan_refusef(call, ANSWER_WRONG, "bucket %u is not empty", database);
 }
 

@@ -655,7 +655,7 @@ static bool fill_execute(
     }
     bool counts = filling.step == FILL_LOOK || filling.step == FILL_BEGIN;
     bool done;
-    if (counts && !node_counted_keys(host->node)) return false;
+    if (counts && !node_counted_keys(host->node, filling.scope)) return false;
     const struct mode *leaderless = counts ? mode_any_leaderless(host->node) : NULL;
     if (leaderless != NULL && !leaderless->coordinator->sync(host, execution, true, &done))
         return done;

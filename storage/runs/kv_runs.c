@@ -17,19 +17,16 @@ static const struct kv_ops *tree_of(void *handle)
 
 /* ---- snapshots ---- */
 
-static bool has_stacks(uint64_t state)
-{
-    return state % 2 == 1;
-}
+enum { STATE_HAS_STACKS = 1, STATE_IS_OPEN = 2, STATE_SHIFT = 2 };
 
 /* Gives a new snapshot its set. `state` is from before the snapshot. ERR_AGAIN: that set is already gone. */
 static enum err hold_set(struct kv_read *read, uint64_t state)
 {
     struct runs *runs = front_of(read)->runs;
-    uint64_t generation = state / 2 - 1;
-    if (state == 0 || state != atomic_load(&runs->state)) {
+    uint64_t generation = state >> STATE_SHIFT;
+    if ((state & STATE_IS_OPEN) != 0 || state != atomic_load(&runs->state)) {
         TRY(run_set_generation(runs->tree, read, &generation));
-    } else if (!has_stacks(state)) {
+    } else if ((state & STATE_HAS_STACKS) == 0) {
         return OK;
     }
     pthread_mutex_lock(&runs->lock);
@@ -267,7 +264,7 @@ struct counting {
 };
 
 /* Reports the buckets up to this one, which has `in_tree` keys there. */
-static void count_through(void *ctx, uint16_t bucket, uint64_t in_tree)
+static void report_counts(void *ctx, uint16_t bucket, uint64_t in_tree)
 {
     struct counting *counting = ctx;
     for (; counting->next < counting->end; counting->next++) {
@@ -286,8 +283,8 @@ static enum err counts(struct kv_read *read, uint16_t range,
     const struct run_set *set = runs_of(read);
     struct counting counting = {
         set, run_set_place(set, range, 0), run_set_place(set, range + 1U, 0), each, ctx};
-    TRY(tree_of(read)->counts(read, range, count_through, &counting));
-    count_through(&counting, UINT16_MAX, 0);
+    TRY(tree_of(read)->counts(read, range, report_counts, &counting));
+    report_counts(&counting, UINT16_MAX, 0);
     return OK;
 }
 
@@ -360,7 +357,7 @@ static struct run_set *publish(struct runs *runs, struct run_set *set)
     runs->current = set;
     runs->next = NULL;
     runs->totals = totals;
-    atomic_store(&runs->state, 2 * (set->generation + 1) + (set->stacks.count > 0));
+    atomic_store(&runs->state, set->generation << STATE_SHIFT | (set->stacks.count > 0 ? STATE_HAS_STACKS : 0));
     pthread_mutex_unlock(&runs->lock);
     return before;
 }
@@ -378,7 +375,7 @@ static enum err commit(struct kv_write *write)
     pthread_mutex_lock(&runs->lock);
     struct run_set *failed = runs->next;
     runs->next = set;
-    atomic_store(&runs->state, 0);
+    atomic_store(&runs->state, ++runs->commits << STATE_SHIFT | STATE_IS_OPEN);
     pthread_mutex_unlock(&runs->lock);
     run_set_release(failed);
     TRY(runs->tree->commit(write));

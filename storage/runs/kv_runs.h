@@ -18,9 +18,10 @@ struct runs {
     struct kv *kv;
     atomic_bool has_garbage; /* blocks of no run */
 
-    /* 0 while the outcome of a commit is open; else twice the generation plus 2, and plus 1 if it has stacks */
+    /* flags, and the generation of `current`; while the outcome of a commit is open, `commits` instead */
     _Atomic uint64_t state;
     pthread_mutex_t lock; /* for the rest */
+    uint64_t commits; /* that have begun */
     struct run_set *current;
     struct run_set *next; /* of that commit */
     struct run_totals totals; /* of `current` */

@@ -7,6 +7,8 @@
 
 /* A cursor over a range's tree and its runs. It opens the runs of a bucket when the walk comes to that bucket. */
 
+enum { DELETED_MAX = 16 }; /* about the work of listing a key */
+
 struct cursor {
     const struct kv_ops *ops;
     void *tree;
@@ -28,10 +30,9 @@ static enum err cursor_open(struct kv_read *read, uint16_t range, void **cursor_
     const struct run_set *set = runs_of(read);
     struct cursor *cursor = malloc(sizeof *cursor);
     if (cursor == NULL) return ERR_NOMEM;
-    *cursor = (struct cursor){
-        .range = range, .end_stack = run_set_place(set, range + 1U, 0), .heap.source = runs_source(read)};
+    *cursor = (struct cursor){.range = range, .heap.source = runs_source(read)};
     cursor->ops = cursor->heap.source.ops;
-    if (run_set_place(set, range, 0) < cursor->end_stack) cursor->set = set;
+    if (run_set_place(set, range, 0) < run_set_place(set, range + 1U, 0)) cursor->set = set;
     enum err err = cursor->ops->cursor_open(read, range, &cursor->tree);
     if (err != OK) free(cursor);
     if (err == OK) *cursor_out = cursor;
@@ -98,8 +99,9 @@ static enum err step(
             return cursor->found;
         }
         const struct run_cursor *top = run_heap_top(&cursor->heap);
-        if (top->stored.size == 0) continue;
         *key_out = top->key;
+        if (top->stored.size == 0 && cursor->skim.is_for_bucket && deleted == DELETED_MAX) return ERR_AGAIN;
+        if (top->stored.size == 0) continue;
         if (kv_value_skim(&cursor->skim, top->stored, value_out)) return OK;
         return runs_read_value(
             cursor->heap.source.read, cursor->range, top->key, top->stored, &cursor->plain, value_out);
@@ -114,6 +116,9 @@ static enum err cursor_seek(void *ctx, struct bytes from, struct bytes *key_out,
     uint8_t bucket[2] = {0};
     if (from.size > 0) memcpy(bucket, from.at, from.size < sizeof bucket ? from.size : sizeof bucket);
     cursor->next_stack = run_set_place(cursor->set, cursor->range, load_u16_be(bucket));
+    cursor->end_stack = cursor->skim.is_for_bucket
+        ? cursor->next_stack + (run_set_stack(cursor->set, cursor->range, load_u16_be(bucket)) != NULL)
+        : run_set_place(cursor->set, cursor->range + 1U, 0);
     cursor->heap.order.count = 0;
     cursor->has_begun = true;
     cursor->moves_tree = cursor->moves_heap = false;

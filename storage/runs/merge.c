@@ -32,7 +32,7 @@ struct reader {
     int64_t now_ms;
     uint64_t bytes; /* that the step has passed */
     void *tree; /* NULL: the merge does not walk */
-    enum err found; /* of the tree's entry: */
+    bool has_entry; /* of the tree: */
     struct bytes key;
     struct value value;
 };
@@ -66,14 +66,13 @@ static enum err take_change(struct reader *reader, const struct run_cursor *top)
     return run_heap_next(&reader->heap);
 }
 
+/* A damaged entry has no expiry to list, and its key may be out of order. */
 static enum err check_tree_entry(struct reader *reader, enum err found)
 {
-    bool has_key = found == OK || found == ERR_CORRUPT;
-    if (!has_key && found != ERR_NOT_FOUND) return found;
-    bool is_in_bucket =
-        has_key && reader->key.size >= 2 && load_u16_be(reader->key.at) == reader->step->merge.bucket;
-    reader->found = is_in_bucket ? found : ERR_NOT_FOUND;
-    return OK;
+    while (found == ERR_CORRUPT)
+        found = reader->heap.source.ops->cursor_next(reader->tree, &reader->key, &reader->value);
+    reader->has_entry = found == OK && load_u16_be(reader->key.at) == reader->step->merge.bucket;
+    return found == ERR_NOT_FOUND ? OK : found;
 }
 
 static enum err pass_tree_entry(struct reader *reader, bool is_replaced)
@@ -83,7 +82,7 @@ static enum err pass_tree_entry(struct reader *reader, bool is_replaced)
         /* a skimmed value has no bytes, and takes pages of its own */
         size_t size = reader->value.bytes.at != NULL ? reader->value.bytes.size : KV_PAGE_SIZE;
         reader->bytes += ENTRY_BYTES + reader->key.size + size;
-        if (reader->found == OK) TRY(list_key(reader, reader->key, &reader->value));
+        TRY(list_key(reader, reader->key, &reader->value));
     }
     return check_tree_entry(
         reader, reader->heap.source.ops->cursor_next(reader->tree, &reader->key, &reader->value));
@@ -94,13 +93,12 @@ static enum err read_keys(struct reader *reader, uint64_t bytes_max)
     struct merge_step *step = reader->step;
     for (;;) {
         const struct run_cursor *top = run_heap_top(&reader->heap);
-        bool has_tree = reader->found != ERR_NOT_FOUND;
+        bool has_tree = reader->has_entry;
         step->ends = top == NULL && !has_tree;
         if (step->ends) return OK;
         int order = top == NULL ? -1 : !has_tree ? 1 : bytes_compare(reader->key, top->key);
         struct bytes next = order < 0 ? reader->key : top->key;
-        /* the key of a damaged entry may be out of order */
-        if (reader->bytes >= bytes_max && (order >= 0 || reader->found == OK)) {
+        if (reader->bytes >= bytes_max) {
             ASSERT(next.size <= sizeof step->merge.position);
             if (bytes_compare(next, run_merge_position(&step->merge)) <= 0) return ERR_UNREADABLE;
             memcpy(step->merge.position, next.at, next.size);
@@ -160,7 +158,7 @@ enum err merge_step_read(struct merge_step *step, struct kv_read *read, const st
         store_u16_be(step->merge.position, stack->bucket);
     }
     struct reader reader = {
-        .step = step, .heap.source = runs_source(read), .now_ms = now_ms, .found = ERR_NOT_FOUND};
+        .step = step, .heap.source = runs_source(read), .now_ms = now_ms};
     const struct kv_ops *tree = reader.heap.source.ops;
     tree->decompressor(read)->unpacks = UNPACK_AS_STORED;
     enum err err = read_step(&reader, stack, bytes);

@@ -25,8 +25,10 @@ enum err run_output_finish(struct run_output *output, struct kv_write *write)
     TRY(run_writer_finish(writer, write, &run));
     TRY(run_set_add(set, run));
     struct run_stack *stack = run_set_stack(set, run->info.range, run->info.bucket);
-    stack->samples += output->tally.samples;
-    stack->samples_old += output->tally.samples_old;
+    if (output->tally.is_guessed) {
+        stack->samples += output->tally.samples;
+        stack->samples_old += output->tally.samples_old;
+    }
     run_stack_add_keys(stack, output->tally.keys, output->tally.is_guessed);
     output->tally = (struct run_tally){0};
     output->has_left_carried = true;
@@ -61,7 +63,7 @@ enum err run_output_add(struct run_output *output, struct kv_write *write, const
     /* before a snapshot can have the entry: the owner would take the key for an older one */
     bool is_old = memtable_settle(memtable, entry, false);
     output->tally.keys += !entry->tombstone - is_old;
-    output->tally.samples += knowledge == RUN_SAMPLES;
+    output->tally.samples += run_is_sample(entry->key);
     output->tally.samples_old += knowledge == RUN_SAMPLES && is_old;
     return OK;
 }

@@ -8,7 +8,13 @@
  * transaction. A run may take several transactions, and shows when the last one is committed. */
 
 /* What is known of whether older layers have an entry's key. */
-enum run_knowledge { RUN_KNOWS, RUN_SAMPLES /* knows, in order to estimate the guesses */, RUN_GUESSES };
+enum run_knowledge { RUN_KNOWS, RUN_SAMPLES /* knows only because run_is_sample() */, RUN_GUESSES };
+
+static inline bool run_is_sample(struct bytes key)
+{
+    enum { SAMPLE_EVERY = 1024 };
+    return run_hash(key) % SAMPLE_EVERY == 0;
+}
 
 /* The owner sets the first two fields and zeroes the rest. */
 struct run_output {

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/stored.h"
 
 enum {
     TREE_PER_RUNS = 3, /* the trees have so many times the entries of the runs */
@@ -86,9 +87,11 @@ static void plan(struct upkeep *upkeep, const struct run_source *source)
 
 static bool has_stale_lists(const struct upkeep *upkeep, const struct run_stack *stack, uint64_t keys)
 {
-    if (stack->lists.count == 0) return false;
+    uint64_t of_runs = 0; /* a merge that walks leaves none of these */
+    for (size_t i = 0; i < stack->lists.count; i++)
+        of_runs += stack->lists.at[i]->info.owner != 0;
     return run_array_entries(&stack->lists, 0, UINT64_MAX) > 2 * (keys + entries_of(stack)) ||
-        stack->lists.count > 4 * (uint64_t)upkeep->limits->depth + keys / KEYS_PER_LIST ||
+        of_runs > 4 * (uint64_t)upkeep->limits->depth + keys / KEYS_PER_LIST ||
         expiry_lists_due(stack, upkeep->orders.now_ms) > stack->listed_due + keys / DUE_SHARE;
 }
 
@@ -115,10 +118,12 @@ static const struct run_stack *choose_stack(
     return best;
 }
 
-static const struct run_stack *first_guessed(const struct run_set *set)
+static const struct run_stack *first_guessed(const struct run_set *set, uint16_t bucket)
 {
     for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
-        if (run_stack_is_guessed(&set->stacks.at[i])) return &set->stacks.at[i];
+        const struct run_stack *stack = &set->stacks.at[i];
+        if (run_stack_is_guessed(stack) && (bucket >= NODE_BUCKETS_MAX || stored_decode(stack->bucket).owner == bucket))
+            return stack;
     }
     return NULL;
 }
@@ -182,7 +187,7 @@ static enum err read_step(
     bool has_time = upkeep->spent < upkeep->budget && atomic_load(&upkeep->hurry) == UPKEEP_HAS_TIME;
     /* a recount must outrun the writers, and a full disk needs every checkpoint to free something */
     if (upkeep->orders.counts && (has_time || upkeep->spent < upkeep->budget / 2))
-        stack = first_guessed(set);
+        stack = first_guessed(set, upkeep->orders.counted_bucket);
     if (stack != NULL && !(run_set_is_merging(set, stack) && set->merge.through > stack->counted)) {
         upkeep->step = UPKEEP_COUNTS;
         return recount_read(&upkeep->recount, source->read, stack, weight * COUNTS_PER_WEIGHT, &upkeep->spent);

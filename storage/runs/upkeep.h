@@ -17,6 +17,7 @@ struct upkeep_orders {
     int64_t now_ms; /* the clock for expiry */
     bool drains; /* all runs are to be merged */
     bool counts; /* somebody waits for exact numbers of keys */
+    uint16_t counted_bucket; /* of this client's bucket; from NODE_BUCKETS_MAX on, of all */
 };
 
 /* How urgent the end of the checkpoint is. */
