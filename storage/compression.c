@@ -14,7 +14,10 @@
  *   u8 id of the dictionary | u16 its tag | u16 plain size - 1 | a zstd frame without its magic number
  *
  * The writer samples the values that it stores, and trains a dictionary whenever it has enough samples. The dictionary
- * is kept only if it beats the current one on samples that were held out. A dictionary is never changed or removed. */
+ * is kept only if it beats the current one on samples that were held out. A dictionary is never changed or removed.
+ *
+ * Trained dictionaries get ids from 0 upwards, and the last one compresses new values. Dictionaries that snapshots
+ * import get ids from 255 downwards. A free id always stays between the two, by which a start tells them apart. */
 
 enum {
     TAG_AT = 1,
@@ -25,7 +28,7 @@ enum {
     PLAIN_MIN = 48,
     PLAIN_MAX = 64 << 10, /* the event loop decompresses a whole value for any read of it */
     QUICK_MAX = 2048,
-    DICTIONARIES_MAX = 256,
+    TRAINED_IDS_MIN = 64, /* imports leave so many ids free for training */
     COPIES = 2,
     NAME_SIZE = 32,
     SAMPLE_MAX = 2048, /* bytes of one value */
@@ -40,7 +43,10 @@ enum {
 struct dictionary {
     ZSTD_DDict *digested;
     uint16_t tag; /* of its checksum: zstd may not notice that it decodes with another dictionary */
-    struct buffer unsaved; /* its bytes, until both copies are committed */
+    bool is_saving; /* the last compression_save() has written it */
+    bool is_saved; /* both copies are committed */
+    size_t size;
+    uint8_t at[];
 };
 
 struct samples {
@@ -54,11 +60,11 @@ struct compression {
     uint32_t damaged;
     atomic_bool is_enabled;
     _Atomic(struct dictionary *) dictionaries[DICTIONARIES_MAX];
-    _Atomic uint32_t count; /* ids that are taken */
-    uint32_t saving; /* the write transaction's: the ids that it covers */
 
     pthread_mutex_t lock; /* for the rest */
-    ZSTD_CDict *current; /* of the last id; NULL: values are stored plain */
+    uint32_t count; /* of trained dictionaries */
+    uint32_t first_import; /* the lowest id of an imported one, or DICTIONARIES_MAX */
+    ZSTD_CDict *current; /* of the last trained one; NULL: values are stored plain */
     ZSTD_CCtx *context;
     struct buffer packed;
     uint32_t misses;
@@ -75,36 +81,55 @@ static const char *name_of(uint32_t id, int copy, char name[NAME_SIZE])
     return name;
 }
 
+static struct bytes bytes_of_dictionary(const struct dictionary *dictionary)
+{
+    return bytes_of(dictionary->at, dictionary->size);
+}
+
 static void dictionary_free(struct dictionary *dictionary)
 {
     if (dictionary == NULL) return;
     ZSTD_freeDDict(dictionary->digested);
-    buffer_deinit(&dictionary->unsaved);
     free(dictionary);
 }
 
-static void set_current(struct compression *self, uint32_t id, ZSTD_CDict *current)
+/* NULL: there is no memory, or zstd refuses the bytes. */
+static struct dictionary *dictionary_new(struct bytes bytes)
 {
-    ASSERT(id >= self->count && id < DICTIONARIES_MAX);
-    ZSTD_freeCDict(self->current);
-    self->current = current;
-    self->count = id + 1;
+    struct dictionary *dictionary = malloc(sizeof *dictionary + bytes.size);
+    if (dictionary == NULL) return NULL;
+    *dictionary = (struct dictionary){.digested = ZSTD_createDDict(bytes.at, bytes.size),
+        .tag = (uint16_t)crc32c(0, bytes.at, bytes.size),
+        .size = bytes.size};
+    memcpy(dictionary->at, bytes.at, bytes.size);
+    if (dictionary->digested != NULL) return dictionary;
+    free(dictionary);
+    return NULL;
 }
 
 static enum err add(struct compression *self, uint32_t id, struct bytes bytes, bool is_saved)
 {
-    struct dictionary *added = calloc(1, sizeof *added);
+    ASSERT(id < DICTIONARIES_MAX && self->dictionaries[id] == NULL);
+    struct dictionary *added = dictionary_new(bytes);
     if (added == NULL) return ERR_NOMEM;
-    added->digested = ZSTD_createDDict(bytes.at, bytes.size);
-    added->tag = (uint16_t)crc32c(0, bytes.at, bytes.size);
-    if (added->digested == NULL ||
-        (!is_saved && buffer_append(&added->unsaved, bytes.at, bytes.size) != OK)) {
-        dictionary_free(added);
-        return ERR_NOMEM;
-    }
+    added->is_saved = is_saved;
     self->dictionaries[id] = added;
-    set_current(self, id, ZSTD_createCDict(bytes.at, bytes.size, LEVEL));
     return OK;
+}
+
+static void make_current(struct compression *self, uint32_t id)
+{
+    ASSERT(id >= self->count && id < self->first_import);
+    const struct dictionary *dictionary = self->dictionaries[id];
+    ZSTD_freeCDict(self->current);
+    self->current =
+        dictionary == NULL ? NULL : ZSTD_createCDict(dictionary->at, dictionary->size, LEVEL);
+    self->count = id + 1;
+}
+
+static bool has_free_id(const struct compression *self)
+{
+    return self->count + 1 < self->first_import;
 }
 
 /* ERR_NOT_FOUND: the id is free. */
@@ -121,7 +146,23 @@ static enum err load_dictionary(struct compression *self, struct kv_read *read, 
     if (absent == COPIES) return ERR_NOT_FOUND;
     self->damaged += sound < COPIES;
     if (sound > 0) return add(self, id, bytes, sound == COPIES);
-    set_current(self, id, NULL);
+    return OK; /* it is lost, and its id stays taken */
+}
+
+static enum err load_dictionaries(struct compression *self, struct kv_read *read)
+{
+    uint32_t count = 0;
+    self->first_import = DICTIONARIES_MAX;
+    bool has_gap = false;
+    for (uint32_t id = DICTIONARIES_MAX; id-- > 0;) {
+        enum err err = load_dictionary(self, read, id);
+        if (err == ERR_NOMEM) return err;
+        if (err == ERR_NOT_FOUND && !has_gap) self->first_import = id + 1;
+        has_gap |= err == ERR_NOT_FOUND;
+        if (err == OK && has_gap && count == 0) count = id + 1;
+    }
+    if (!has_gap) count = DICTIONARIES_MAX; /* 0.9.0 trains until all ids are taken */
+    if (count > 0) make_current(self, count - 1);
     return OK;
 }
 
@@ -135,9 +176,8 @@ enum err compression_open(const struct kv_ops *ops, struct kv *kv, size_t dictio
     if (err == OK) {
         *self = (struct compression){
             .ops = ops, .dictionary_size = dictionary_size, .lock = PTHREAD_MUTEX_INITIALIZER};
+        err = load_dictionaries(self, read);
     }
-    for (uint32_t id = 0; id < DICTIONARIES_MAX && err != ERR_NOMEM; id++)
-        err = load_dictionary(self, read, id);
     ops->read_end(read);
     if (err == ERR_NOMEM) {
         compression_close(self);
@@ -158,7 +198,7 @@ static void samples_clear(struct samples *samples)
 void compression_close(struct compression *compression)
 {
     if (compression == NULL) return;
-    for (uint32_t id = 0; id < compression->count; id++)
+    for (uint32_t id = 0; id < DICTIONARIES_MAX; id++)
         dictionary_free(compression->dictionaries[id]);
     ZSTD_freeCCtx(compression->context);
     ZSTD_freeCDict(compression->current);
@@ -173,6 +213,11 @@ void compression_enable(struct compression *compression)
     compression->is_enabled = true;
 }
 
+bool compression_is_enabled(const struct compression *compression)
+{
+    return compression->is_enabled;
+}
+
 uint32_t compression_damage(const struct compression *compression)
 {
     return compression->damaged;
@@ -181,14 +226,14 @@ uint32_t compression_damage(const struct compression *compression)
 /* A dictionary that is trained during a commit has no values in that transaction, and waits for the next one. */
 enum err compression_save(struct compression *compression, struct kv_write *write)
 {
-    compression->saving = compression->count;
-    for (uint32_t id = 0; id < compression->saving; id++) {
-        const struct dictionary *dictionary = compression->dictionaries[id];
-        if (dictionary == NULL || dictionary->unsaved.size == 0) continue;
+    for (uint32_t id = 0; id < DICTIONARIES_MAX; id++) {
+        struct dictionary *dictionary = compression->dictionaries[id];
+        if (dictionary == NULL || dictionary->is_saved) continue;
+        dictionary->is_saving = true;
         for (int copy = 0; copy < COPIES; copy++) {
             char name[NAME_SIZE];
             TRY(compression->ops->meta_put(
-                write, name_of(id, copy, name), buffer_view(&dictionary->unsaved)));
+                write, name_of(id, copy, name), bytes_of_dictionary(dictionary)));
         }
     }
     return OK;
@@ -196,9 +241,9 @@ enum err compression_save(struct compression *compression, struct kv_write *writ
 
 void compression_committed(struct compression *compression)
 {
-    for (uint32_t id = 0; id < compression->saving; id++) {
+    for (uint32_t id = 0; id < DICTIONARIES_MAX; id++) {
         struct dictionary *dictionary = compression->dictionaries[id];
-        if (dictionary != NULL) buffer_deinit(&dictionary->unsaved);
+        if (dictionary != NULL && dictionary->is_saving) dictionary->is_saved = true;
     }
 }
 
@@ -247,8 +292,9 @@ static void train(struct compression *self)
         if (!ZDICT_isError(size)) bytes = bytes_of(trained, size);
     }
     ZSTD_CDict *candidate = ZSTD_createCDict(bytes.at, bytes.size, LEVEL);
-    if (held_out_size(self, candidate) < held_out_size(self, self->current) / 16 * 15)
-        (void)!add(self, self->count, bytes, false);
+    if (held_out_size(self, candidate) < held_out_size(self, self->current) / 16 * 15 &&
+        add(self, self->count, bytes, false) == OK)
+        make_current(self, self->count);
     ZSTD_freeCDict(candidate);
     free(trained);
 }
@@ -256,7 +302,7 @@ static void train(struct compression *self)
 static void take_sample(struct compression *self, struct bytes plain)
 {
     self->until_sample -= (int64_t)plain.size;
-    if (self->until_sample > 0 || self->count == DICTIONARIES_MAX) return;
+    if (self->until_sample > 0 || !has_free_id(self)) return;
     size_t size = plain.size < SAMPLE_MAX ? plain.size : SAMPLE_MAX;
     uint32_t round = self->round < ROUNDS_MAX ? self->round : ROUNDS_MAX;
     self->until_sample = (int64_t)size << (1 + 2 * round);
@@ -336,17 +382,25 @@ void decompressor_deinit(struct decompressor *decompressor)
     value_arena_deinit(&decompressor->values);
 }
 
-enum err compression_unpack(const struct compression *compression,
-    struct decompressor *decompressor, struct buffer *scratch, struct value *value)
+static uint8_t id_of(const struct value *value)
 {
     ASSERT(value->is_compressed);
-    if (decompressor->unpacks == UNPACK_AS_STORED) return OK;
+    return value->bytes.size > 0 ? value->bytes.at[0] : 0;
+}
+
+static bool is_packed_with(const struct dictionary *dictionary, struct bytes packed)
+{
+    return packed.size > HEADER && dictionary != NULL &&
+        dictionary->tag == load_u16(packed.at + TAG_AT);
+}
+
+static enum err unpack_with(const struct dictionary *dictionary, struct decompressor *decompressor,
+    struct buffer *scratch, struct value *value)
+{
     struct bytes packed = value->bytes;
     value->bytes = bytes_of(NULL, 0);
     value->is_compressed = false;
-    if (packed.size <= HEADER) return ERR_CORRUPT;
-    const struct dictionary *dictionary = compression->dictionaries[packed.at[0]];
-    if (dictionary == NULL || dictionary->tag != load_u16(packed.at + TAG_AT)) return ERR_CORRUPT;
+    if (!is_packed_with(dictionary, packed)) return ERR_CORRUPT;
     if (decompressor->unpacks == UNPACK_NONE ||
         (decompressor->unpacks == UNPACK_FOR_HEADER && !value_needs_bytes(value->flags))) {
         value->bytes.size = plain_size(packed);
@@ -365,5 +419,88 @@ enum err compression_unpack(const struct compression *compression,
         return ERR_CORRUPT;
     value->bytes = bytes_of(plain, size);
     value->was_compressed = true;
+    return OK;
+}
+
+enum err compression_unpack(const struct compression *compression,
+    struct decompressor *decompressor, struct buffer *scratch, struct value *value)
+{
+    ASSERT(value->is_compressed);
+    if (decompressor->unpacks == UNPACK_AS_STORED) return OK;
+    return unpack_with(compression->dictionaries[id_of(value)], decompressor, scratch, value);
+}
+
+/* ---- snapshots ---- */
+
+enum err compression_dictionary_of(const struct compression *compression, const struct value *value,
+    uint8_t *id_out, struct bytes *dictionary_out)
+{
+    const struct dictionary *dictionary = compression->dictionaries[id_of(value)];
+    if (!is_packed_with(dictionary, value->bytes)) return ERR_CORRUPT;
+    *id_out = id_of(value);
+    *dictionary_out = bytes_of_dictionary(dictionary);
+    return OK;
+}
+
+void importer_deinit(struct importer *importer)
+{
+    for (uint32_t id = 0; id < DICTIONARIES_MAX; id++)
+        dictionary_free(importer->by_id[id].sent);
+    decompressor_deinit(&importer->decompressor);
+    buffer_deinit(&importer->plain);
+    buffer_deinit(&importer->stored);
+}
+
+enum err importer_add(struct importer *importer, uint8_t id, struct bytes dictionary)
+{
+    struct import *import = &importer->by_id[id];
+    if (import->sent != NULL || dictionary.size == 0 ||
+        dictionary.size > COMPRESSION_DICTIONARY_SIZE)
+        return ERR_INVALID;
+    import->sent = dictionary_new(dictionary);
+    return import->sent != NULL ? OK : ERR_INVALID;
+}
+
+bool importer_accepts(const struct importer *importer, const struct value *value)
+{
+    return is_packed_with(importer->by_id[id_of(value)].sent, value->bytes) &&
+        compression_saving(value) > 0;
+}
+
+/* Returns the id that the dictionary has or gets in this store, or -1. */
+static int import_dictionary(struct compression *self, struct bytes bytes)
+{
+    for (int id = 0; id < DICTIONARIES_MAX; id++) {
+        const struct dictionary *known = self->dictionaries[id];
+        if (known != NULL && bytes_equal(bytes_of_dictionary(known), bytes)) return id;
+    }
+    pthread_mutex_lock(&self->lock);
+    bool is_added = has_free_id(self) && self->first_import > TRAINED_IDS_MIN + 1 &&
+        add(self, self->first_import - 1, bytes, false) == OK;
+    int id = is_added ? (int)--self->first_import : -1;
+    pthread_mutex_unlock(&self->lock);
+    return id;
+}
+
+enum err importer_convert(
+    struct importer *importer, struct compression *compression, uint16_t range, struct value *value)
+{
+    ASSERT(range != 0 && importer_accepts(importer, value));
+    struct import *import = &importer->by_id[id_of(value)];
+    if (!import->is_placed) {
+        import->is_placed = true;
+        import->local_id = compression->is_enabled
+            ? import_dictionary(compression, bytes_of_dictionary(import->sent))
+            : -1;
+    }
+    buffer_reset(&importer->stored, SIZE_MAX);
+    if (import->local_id < 0) {
+        TRY(unpack_with(import->sent, &importer->decompressor, &importer->plain, value));
+        *value = compression_pack(compression, range, value, &importer->stored);
+        return OK;
+    }
+    TRY(buffer_append(&importer->stored, value->bytes.at, value->bytes.size));
+    importer->stored.at[0] = (uint8_t)import->local_id;
+    value->bytes = buffer_view(&importer->stored);
     return OK;
 }

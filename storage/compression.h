@@ -11,7 +11,7 @@
  * (docs/decisions/0088-data-larger-than-memory.md). Both implementations of kv_ops use it, and their callers see only
  * plain values. */
 
-enum { COMPRESSION_DICTIONARY_SIZE = 16 << 10 };
+enum { COMPRESSION_DICTIONARY_SIZE = 16 << 10, DICTIONARIES_MAX = 256 };
 
 /* Loads the store's dictionaries; new ones get up to `dictionary_size` bytes. Compression is off at first. A damaged
  * dictionary is no error here: the next commit repairs it from its second copy, or else its values are ERR_CORRUPT. */
@@ -20,6 +20,7 @@ enum err compression_open(const struct kv_ops *ops, struct kv *kv, size_t dictio
 void compression_close(struct compression *compression);
 /* Any thread may call this. Programs before 0.9.0 report a compressed value as damaged. */
 void compression_enable(struct compression *compression);
+bool compression_is_enabled(const struct compression *compression);
 /* Returns the number of dictionaries of which compression_open() found a copy damaged. */
 uint32_t compression_damage(const struct compression *compression);
 
@@ -62,5 +63,34 @@ void decompressor_deinit(struct decompressor *decompressor);
  * or to decompressor->values if that is NULL. ERR_CORRUPT: its dictionary is lost. ERR_NOMEM. */
 enum err compression_unpack(const struct compression *compression,
     struct decompressor *decompressor, struct buffer *scratch, struct value *value) MUST_CHECK;
+
+/* ---- for snapshots, which take compressed values to another store ---- */
+
+/* Finds the dictionary of a compressed value. Its bytes last as long as the store. ERR_CORRUPT: it is lost. */
+enum err compression_dictionary_of(const struct compression *compression, const struct value *value,
+    uint8_t *id_out, struct bytes *dictionary_out) MUST_CHECK;
+
+/* Converts the values of one snapshot for this store. It is zeroed at first. One thread may add and check while another
+ * converts the values that were checked before. */
+struct importer {
+    struct import {
+        struct dictionary *sent; /* NULL: the sender has not sent this id */
+        bool is_placed;
+        int local_id; /* once it is placed; -1: this store does not take it */
+    } by_id[DICTIONARIES_MAX];
+    struct decompressor decompressor;
+    struct buffer plain, stored;
+};
+
+void importer_deinit(struct importer *importer);
+/* Copies a dictionary of the sender. ERR_INVALID: the id came before, or the bytes are no dictionary. */
+enum err importer_add(struct importer *importer, uint8_t id, struct bytes dictionary) MUST_CHECK;
+/* Returns whether a compressed value has a sound header, which names a dictionary that was added. */
+bool importer_accepts(const struct importer *importer, const struct value *value);
+/* Turns an accepted value into one for kv_ops.put_packed(), which lasts until the next call. Call it in that write
+ * transaction. The store imports the dictionary unless it has it. If compression is off or no id is left for imports,
+ * the value is decompressed and stored like a new one. ERR_CORRUPT: that has failed. ERR_NOMEM. */
+enum err importer_convert(struct importer *importer, struct compression *compression,
+    uint16_t range, struct value *value) MUST_CHECK;
 
 #endif

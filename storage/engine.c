@@ -772,11 +772,11 @@ bool engine_range_in_memory(const struct engine *engine, uint16_t range)
     return false;
 }
 
-enum err snapshot_open(struct engine *engine, uint16_t range, struct range_meta *meta_out,
-    struct snapshot **snapshot_out)
+enum err snapshot_open(struct engine *engine, uint16_t range, bool may_be_stored,
+    struct range_meta *meta_out, struct snapshot **snapshot_out)
 {
     ASSERT(range <= engine->config.ranges);
-    return sources_open(&engine->sources, range, meta_out, snapshot_out);
+    return sources_open(&engine->sources, range, may_be_stored, meta_out, snapshot_out);
 }
 
 /* Nothing was ever applied to most ranges that a node is given; but a checkpoint that was cut short may have left a

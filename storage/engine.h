@@ -319,14 +319,15 @@ enum { SNAPSHOT_CHUNK_MAX = 256 << 10 };
 struct snapshot;
 /* *meta_out is the range's meta as it is now; chunks are from now on or later. ERR_NOT_FOUND: the
  * range was never checkpointed (call engine_checkpoint() first); ERR_CLOSED: a snapshot is being installed in it;
- * ERR_AGAIN: four are open. */
-enum err snapshot_open(struct engine *engine, uint16_t range, struct range_meta *meta_out,
-    struct snapshot **snapshot_out) MUST_CHECK;
+ * ERR_AGAIN: four are open. `may_be_stored`: the receiver takes values as they are stored, also compressed ones. */
+enum err snapshot_open(struct engine *engine, uint16_t range, bool may_be_stored,
+    struct range_meta *meta_out, struct snapshot **snapshot_out) MUST_CHECK;
 /* The next chunk, valid until the next call: OK, ERR_AGAIN (not ready: wake() follows), ERR_NOT_FOUND (there are no
  * more), or why it failed (ERR_CORRUPT: the source is damaged; ERR_CLOSED: the range was replaced meanwhile). */
 enum err snapshot_next(struct snapshot *snapshot, struct bytes *chunk_out) MUST_CHECK;
 /* About the most bytes that all its chunks can have. Of values written after the meta's index, only pages of
- * collections and records of range 0 are in them, and those that are new come on top. */
+ * collections and records of range 0 are in them, and those that are new come on top. It assumes that the rest
+ * is as compressed as the chunks so far. */
 uint64_t snapshot_size_max(const struct snapshot *snapshot);
 /* How much was read so far. */
 void snapshot_progress(const struct snapshot *snapshot, uint64_t *entries_out, uint64_t *bytes_out);
@@ -345,8 +346,8 @@ bool engine_range_in_memory(const struct engine *engine, uint16_t range);
 enum err install_begin(struct engine *engine, uint16_t range, const struct range_meta *meta_while,
     void (*done)(void *ctx, enum err result), void *ctx, struct install **install_out) MUST_CHECK;
 /* Copies the chunk. ERR_AGAIN: the queue is full (wake() follows when it is not). ERR_CORRUPT: the chunk fails its
- * checksum and may be sent again. ERR_INVALID: a sound chunk of another range or out of order: the install has
- * failed. After a failure: the result that done() got. */
+ * checksum and may be sent again. ERR_INVALID: a sound chunk that is malformed, of another range or out of order: the
+ * install has failed. After a failure: the result that done() got. */
 enum err install_add(struct install *install, struct bytes chunk) MUST_CHECK;
 /* No more chunks: writes `meta`, without RANGE_META_INSTALLING, in the last transaction. A newer term or vote that
  * config.range_meta() gave meanwhile is kept. Without any chunk the range is empty then: so a node removes its data. */

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "base/logger.h"
 #include "base/thread.h"
+#include "storage/compression.h"
 #include "storage/range_chunk.h"
 #include "storage/snapshot.h"
 
@@ -18,8 +19,8 @@
  * largest transaction needed. So a transaction removes at most config.chunk_puts such keys, and takes no further chunk
  * once it has added that many.
  *
- * The owner's thread checks every chunk when it arrives (checksum, order of keys) and puts parts of large values
- * together. The worker takes chunks from the queue, and holds the store's write transaction only while there
+ * The owner's thread checks every chunk when it arrives (checksum, order of keys, dictionaries) and puts parts of large
+ * values together. The worker takes chunks from the queue, and holds the store's write transaction only while there
  * are some, so that the checkpoint can write in between. */
 
 enum {
@@ -33,7 +34,8 @@ enum phase { PHASE_RESET, PHASE_LOAD, PHASE_ENDED };
 
 struct item {
     struct item *next;
-    size_t size;
+    size_t size; /* with its values decompressed, as the worker may have to store them */
+    bool as_stored;
     struct bytes entries; /* of a chunk, which was checked when it came */
     uint32_t expiring; /* the number of entries that expire */
     bool big; /* one entry, whole: key and value are set */
@@ -48,6 +50,7 @@ struct install {
     uint16_t range;
     void (*done)(void *ctx, enum err result);
     void *ctx;
+    struct importer importer;
 
     /* the owner's */
     enum err refused; /* a chunk was wrong: nothing more is taken */
@@ -121,11 +124,15 @@ static enum err put_item(struct install *install, struct kv_write *write, const 
 {
     const struct kv_ops *ops = install->sinks->config.ops;
     if (item->big) return ops->put(write, install->range, item->key, &item->value);
+    struct compression *compression = ops->compression(install->sinks->config.kv);
     struct bytes rest = item->entries, key;
     struct value value;
     enum err err;
-    while ((err = range_chunk_next(&rest, &key, &value)) == OK)
-        TRY(ops->put(write, install->range, key, &value));
+    while ((err = range_chunk_next(&rest, &key, &value)) == OK) {
+        if (value.is_compressed)
+            TRY(importer_convert(&install->importer, compression, install->range, &value));
+        TRY((item->as_stored ? ops->put_packed : ops->put)(write, install->range, key, &value));
+    }
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
@@ -362,18 +369,24 @@ static enum err follows(struct install *install, struct bytes key)
 }
 
 static enum err check_entries(
-    struct install *install, struct bytes entries, uint32_t count, uint32_t *expiring_out)
+    struct install *install, struct bytes entries, uint32_t count, struct item *item)
 {
     struct bytes key, previous = bytes_of(install->last, install->last_size);
     struct value value;
     enum err err;
+    int64_t saved = 0;
     while ((err = range_chunk_next(&entries, &key, &value)) == OK) {
+        if (value.is_compressed &&
+            (!item->as_stored || !importer_accepts(&install->importer, &value)))
+            return ERR_INVALID;
+        saved += compression_saving(&value);
         if (bytes_compare(key, previous) <= 0) return ERR_INVALID;
         previous = key;
         count--;
-        *expiring_out += value.expires_ms != 0;
+        item->expiring += value.expires_ms != 0;
     }
-    if (err != ERR_NOT_FOUND || count != 0) return ERR_INVALID;
+    if (err != ERR_NOT_FOUND || count != 0 || saved > RANGE_CHUNK_SAVED_MAX) return ERR_INVALID;
+    item->size += (size_t)saved;
     return follows(install, previous);
 }
 
@@ -424,6 +437,15 @@ static enum err part_add(struct install *install, struct bytes entries, struct i
     return OK;
 }
 
+/* The importer keeps the dictionary. Its item has no entries, but counts against the queue and the disk. */
+static enum err take_dictionary(struct install *install, struct bytes entries)
+{
+    uint8_t id;
+    struct bytes dictionary = range_chunk_dictionary_get(entries, &id);
+    if (install->range == 0) return ERR_INVALID; /* a start must not depend on a dictionary */
+    return importer_add(&install->importer, id, dictionary);
+}
+
 /* *item_out: what to queue, NULL while a large value is incomplete. ERR_CORRUPT, ERR_NOMEM: nothing has changed. */
 static enum err take_chunk(struct install *install, struct bytes chunk, struct item **item_out)
 {
@@ -435,13 +457,16 @@ static enum err take_chunk(struct install *install, struct bytes chunk, struct i
     if (install->part != NULL) return ERR_INVALID;
     struct item *item = item_new(chunk.size);
     if (item == NULL) return ERR_NOMEM;
-    enum err err = check_entries(install, entries, front.entries, &item->expiring);
+    bool is_dictionary = front.kind == RANGE_CHUNK_DICTIONARY;
+    item->as_stored = front.kind == RANGE_CHUNK_STORED;
+    enum err err = is_dictionary ? take_dictionary(install, entries)
+                                 : check_entries(install, entries, front.entries, item);
     if (err != OK) {
         free(item);
         return err;
     }
-    memcpy(item->at, chunk.at, chunk.size);
-    item->entries = bytes_of(item->at + (entries.at - chunk.at), entries.size);
+    if (!is_dictionary)
+        item->entries = bytes_of(memcpy(item->at, entries.at, entries.size), entries.size);
     *item_out = item;
     return OK;
 }
@@ -519,6 +544,7 @@ void install_close(struct install *install)
     thread_wake(&sinks->thread);
     thread_unlock(&sinks->thread);
     items_free(install->first);
+    importer_deinit(&install->importer);
     free(install->part);
     free(install);
 }

@@ -16,13 +16,19 @@
  *   options] | key | value, without padding
  *
  * A value too large for a chunk goes in parts: chunks of kind RANGE_CHUNK_PART hold one entry each, whose value is
- * behind a u32 of its offset in the whole one; value_size is the whole one's. */
+ * behind a u32 of its offset in the whole one; value_size is the whole one's.
+ *
+ * A chunk of kind RANGE_CHUNK_STORED has values as the sender stores them: bit 1 of options marks a compressed one. Its
+ * dictionary has come before, in a chunk of kind RANGE_CHUNK_DICTIONARY, whose one entry is: u8 id | dictionary. */
 
 enum {
     RANGE_CHUNK_FRONT = 28,
     RANGE_CHUNK_ENTRIES = 1,
     RANGE_CHUNK_PART = 2,
+    RANGE_CHUNK_STORED = 3,
+    RANGE_CHUNK_DICTIONARY = 4,
     RANGE_ENTRY_FRONT_MAX = 24,
+    RANGE_CHUNK_SAVED_MAX = 2 << 20, /* bytes by which a chunk grows if its values are decompressed */
 };
 
 /* A chunk that is being written. */
@@ -38,6 +44,8 @@ bool range_chunk_add(struct range_chunk *chunk, struct bytes key, const struct v
 /* Makes a chunk of one part, as large as fits, of the value from `offset` on; returns the part's size. */
 size_t range_chunk_part(
     struct range_chunk *chunk, struct bytes key, const struct value *value, size_t offset);
+/* Makes a chunk of one dictionary. */
+void range_chunk_dictionary(struct range_chunk *chunk, uint8_t id, struct bytes dictionary);
 /* Writes the front and returns the finished chunk, which borrows from its memory. It must have an entry. */
 struct bytes range_chunk_end(struct range_chunk *chunk, uint16_t range, uint8_t kind);
 
@@ -56,5 +64,7 @@ enum err range_chunk_next(
  * value of *whole_out bytes. ERR_CORRUPT. */
 enum err range_chunk_part_get(struct bytes entries, struct bytes *key_out, struct value *value_out,
     size_t *offset_out, size_t *whole_out) MUST_CHECK;
+/* Returns the dictionary in a chunk of kind RANGE_CHUNK_DICTIONARY, unchecked. */
+struct bytes range_chunk_dictionary_get(struct bytes entries, uint8_t *id_out);
 
 #endif

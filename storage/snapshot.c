@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/stored.h"
+#include "storage/compression.h"
 #include "storage/damage.h"
 #include "storage/engine_meta.h"
 #include "storage/patch.h"
@@ -19,6 +20,9 @@
  * and values that may have been patched: the log may bring only patches for them. They grow by no more than the log
  * does. Nothing is left out of range 0: a node loads members, buckets and users from it before the log has come, and
  * would take a missing record for deleted.
+ *
+ * Compressed values may go as they are stored. Each dictionary then goes just before its first value, so the receiver
+ * gets none that the range does not use, and also one that was trained after the snapshot began.
  *
  * One thread makes chunks ahead, a few for each snapshot, taking turns. Chunks are in a ring: `made` counts what
  * the worker finished, `taken` what the owner has asked for; the last one taken stays in place until the next
@@ -37,6 +41,7 @@ struct snapshot {
     uint16_t range;
     uint64_t index, size; /* of the range, when the snapshot was opened */
     uint64_t whole_from; /* likewise; up to there, any entry may have patched a key unnoticed */
+    bool as_stored;
     struct kv_read *read;
     struct chunk_slot ring[RING];
 
@@ -53,6 +58,8 @@ struct snapshot {
     uint8_t *big; /* a value that goes in parts, copied: the store may have another one next time */
     struct value big_value;
     size_t big_offset;
+    bool has_sent[DICTIONARIES_MAX];
+    _Atomic uint64_t saved; /* by the compression of the values in its chunks */
     _Atomic uint64_t entries;
     _Atomic uint64_t bytes;
 };
@@ -105,8 +112,9 @@ static enum err begin_big(
 static bool may_be_patched(
     const struct snapshot *snapshot, struct bytes key, const struct value *value)
 {
+    size_t plain_size = value->bytes.size + (size_t)compression_saving(value);
     return stored_decode_key(key).kind == NODE_PART_BUCKETS ||
-        (patch_may_give(load_u16_be(key.at), value->bytes.size) &&
+        (patch_may_give(load_u16_be(key.at), plain_size) &&
             (value->version <= snapshot->whole_from ||
                 value->version <= snapshot->sources->config.key_patched[snapshot->range]));
 }
@@ -119,11 +127,13 @@ static bool is_left_out(
 }
 
 /* ERR_NOT_FOUND: the range has no more. ERR_AGAIN: all values so far were left out.
- * *kind_out says what the chunk became. */
+ * *kind_out is changed if the chunk became a part or a dictionary. */
 static enum err fill_entries(
     struct snapshot *snapshot, struct range_chunk *chunk, uint8_t *kind_out)
 {
     const struct kv_ops *ops = snapshot->sources->config.ops;
+    const struct compression *compression = ops->compression(snapshot->sources->config.kv);
+    int64_t saved = 0;
     void *cursor;
     TRY(ops->cursor_open(snapshot->read, snapshot->range, &cursor));
     struct bytes key;
@@ -133,9 +143,23 @@ static enum err fill_entries(
     if ((err == OK || err == ERR_CORRUPT) && from.size > 0 && bytes_equal(key, from))
         err = ops->cursor_next(cursor, &key, &value);
     for (size_t skipped = 0; err == OK && skipped < SKIP_BYTES_MAX;) {
+        uint8_t id = 0;
+        struct bytes dictionary = {0};
+        if (value.is_compressed)
+            err = compression_dictionary_of(compression, &value, &id, &dictionary);
+        if (err != OK) break;
+        int64_t saving = compression_saving(&value);
         if (is_left_out(snapshot, key, &value)) {
             skipped += key.size + value.bytes.size;
-        } else if (!range_chunk_add(chunk, key, &value)) {
+        } else if (value.is_compressed && !snapshot->has_sent[id]) {
+            if (chunk->entries > 0) break;
+            range_chunk_dictionary(chunk, id, dictionary);
+            snapshot->has_sent[id] = true;
+            *kind_out = RANGE_CHUNK_DICTIONARY;
+            break;
+        } else if (saved + saving <= RANGE_CHUNK_SAVED_MAX && range_chunk_add(chunk, key, &value)) {
+            saved += saving;
+        } else {
             if (chunk->entries > 0) break;
             err = begin_big(snapshot, chunk, key, &value);
             *kind_out = RANGE_CHUNK_PART;
@@ -151,7 +175,8 @@ static enum err fill_entries(
         damage_note(snapshot->sources->config.damage, snapshot->range, key);
     }
     ops->cursor_close(cursor);
-    if (err == OK && chunk->entries == 0 && *kind_out == RANGE_CHUNK_ENTRIES) return ERR_AGAIN;
+    atomic_fetch_add_explicit(&snapshot->saved, (uint64_t)saved, memory_order_relaxed);
+    if (err == OK && chunk->entries == 0) return ERR_AGAIN;
     return err == ERR_NOT_FOUND && chunk->entries > 0 ? OK : err;
 }
 
@@ -162,7 +187,7 @@ static enum err make_chunk(struct snapshot *snapshot, struct chunk_slot *slot)
     if (slot->memory == NULL) return ERR_NOMEM;
     struct range_chunk chunk;
     range_chunk_begin(&chunk, slot->memory, SNAPSHOT_CHUNK_MAX);
-    uint8_t kind = RANGE_CHUNK_ENTRIES;
+    uint8_t kind = snapshot->as_stored ? RANGE_CHUNK_STORED : RANGE_CHUNK_ENTRIES;
     if (snapshot->big != NULL) {
         make_part(snapshot, &chunk);
         kind = RANGE_CHUNK_PART;
@@ -175,7 +200,7 @@ static enum err make_chunk(struct snapshot *snapshot, struct chunk_slot *slot)
         if (err != OK) return err;
     }
     slot->chunk = range_chunk_end(&chunk, snapshot->range, kind);
-    if (kind == RANGE_CHUNK_ENTRIES)
+    if (kind == RANGE_CHUNK_ENTRIES || kind == RANGE_CHUNK_STORED)
         atomic_fetch_add_explicit(&snapshot->entries, chunk.entries, memory_order_relaxed);
     atomic_fetch_add_explicit(&snapshot->bytes, slot->chunk.size, memory_order_relaxed);
     return OK;
@@ -242,17 +267,20 @@ static enum err add(struct sources *sources, struct snapshot *snapshot)
     return err;
 }
 
-enum err sources_open(struct sources *sources, uint16_t range, struct range_meta *meta_out,
-    struct snapshot **snapshot_out)
+enum err sources_open(struct sources *sources, uint16_t range, bool may_be_stored,
+    struct range_meta *meta_out, struct snapshot **snapshot_out)
 {
     const struct kv_ops *ops = sources->config.ops;
     struct snapshot *snapshot = calloc(1, sizeof *snapshot);
     if (snapshot == NULL) return ERR_NOMEM;
     snapshot->sources = sources;
     snapshot->range = range;
+    snapshot->as_stored =
+        may_be_stored && compression_is_enabled(ops->compression(sources->config.kv));
     struct range_meta meta;
     enum err err = ops->read_begin(sources->config.kv, &snapshot->read);
     if (err == OK) {
+        if (snapshot->as_stored) ops->decompressor(snapshot->read)->unpacks = UNPACK_AS_STORED;
         err = usable(snapshot, &meta);
         if (err == OK) err = ops->size(snapshot->read, range, &snapshot->size);
         if (err == OK) snapshot->index = meta.index;
@@ -294,7 +322,10 @@ void snapshot_progress(const struct snapshot *snapshot, uint64_t *entries_out, u
 
 uint64_t snapshot_size_max(const struct snapshot *snapshot)
 {
-    return snapshot->size;
+    double bytes = (double)atomic_load_explicit(&snapshot->bytes, memory_order_relaxed);
+    double saved = (double)atomic_load_explicit(&snapshot->saved, memory_order_relaxed);
+    if (bytes == 0 || saved == 0) return snapshot->size;
+    return (uint64_t)((double)snapshot->size * bytes / (bytes + saved));
 }
 
 void snapshot_close(struct snapshot *snapshot)

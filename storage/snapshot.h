@@ -42,8 +42,8 @@ void sources_deinit(struct sources *sources);
 /* The thread's step, under its lock: makes one chunk of one snapshot. */
 bool sources_step(void *ctx);
 /* snapshot_open() */
-enum err sources_open(struct sources *sources, uint16_t range, struct range_meta *meta_out,
-    struct snapshot **snapshot_out) MUST_CHECK;
+enum err sources_open(struct sources *sources, uint16_t range, bool may_be_stored,
+    struct range_meta *meta_out, struct snapshot **snapshot_out) MUST_CHECK;
 
 /* Zeroed, with its config set. The thread starts with the first install. */
 struct sinks {

@@ -59,6 +59,11 @@ static bool may_pack(struct replica_host *host)
     return node_level(node_of(host)) >= LEVEL_PACKING;
 }
 
+static bool may_send_stored(struct replica_host *host)
+{
+    return node_level(node_of(host)) >= LEVEL_STORED_VALUES;
+}
+
 static struct member_label label_member(struct replica_host *host, uint16_t number)
 {
     const struct member *member = members_by_number(&node_of(host)->membership.table, number);
@@ -89,6 +94,7 @@ static const struct replica_hooks hooks = {.created = on_created,
     .count_keys = count_keys,
     .hold = moving_send_hold,
     .may_pack = may_pack,
+    .may_send_stored = may_send_stored,
     .is_behind = is_behind,
     .label = label_member};
 

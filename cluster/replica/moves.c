@@ -274,8 +274,8 @@ static uint64_t bytes_of_a_key(struct replica_host *host)
     struct engine_stats stats;
     engine_stats(host->engine, &stats);
     uint64_t keys = stats.kv.entries + stats.memtable_entries + stats.sealed_entries;
-    uint64_t bytes =
-        stats.kv.used_bytes + stats.kv.saved_bytes + stats.memtable_bytes + stats.sealed_bytes;
+    uint64_t bytes = stats.kv.used_bytes + stats.memtable_bytes + stats.sealed_bytes;
+    if (!host->config.hooks->may_send_stored(host)) bytes += stats.kv.saved_bytes;
     moves->key_ns = host->now_ns;
     moves->key_bytes = keys == 0 ? 0 : bytes / keys;
     return moves->key_bytes;

@@ -85,7 +85,8 @@ bool outgoing_start(struct group *group, uint16_t to, uint64_t index)
     if (index < group->raft.first - 1) index = group->raft.first - 1;
     struct outgoing *out = calloc(1, sizeof *out);
     if (out == NULL) return false;
-    enum err err = snapshot_open(host->engine, group->id, &out->meta, &out->source);
+    enum err err = snapshot_open(host->engine, group->id, host->config.hooks->may_send_stored(host),
+        &out->meta, &out->source);
     if (err == OK && (out->meta.flags & RANGE_META_INSTALLING) != 0) err = ERR_AGAIN;
     if (err == OK && (out->meta.index == 0 || out->meta.index < index)) err = ERR_NOT_FOUND;
     if (err == OK && !throttle_may_snapshot(group, out->meta.index)) err = ERR_NOT_FOUND;
@@ -142,6 +143,7 @@ static enum err chunk_fill(struct outgoing *out, struct chunk *chunk, struct byt
         return ERR_NOMEM;
     chunk->number = ++out->made;
     out->sent += bytes.size;
+    out->size = snapshot_size_max(out->source);
     return OK;
 }
 

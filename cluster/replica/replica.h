@@ -188,6 +188,7 @@ struct replica_hooks {
     /* Sends a WIRE_HOLD to all other members. False: some are too old to obey it, and nothing was sent. */
     bool (*hold)(struct replica_host *host, struct bytes body);
     bool (*may_pack)(struct replica_host *host); /* all members know WIRE_PACKED */
+    bool (*may_send_stored)(struct replica_host *host); /* all members know RANGE_CHUNK_STORED */
     bool (*is_behind)(struct replica_host *host, uint16_t number); /* with its checkpoint */
     struct member_label (*label)(struct replica_host *host, uint16_t number);
 };

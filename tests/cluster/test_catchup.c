@@ -2,6 +2,9 @@
 #include <stdio.h>
 
 #include "cluster/replica/catchup_internal.h"
+#include "cluster/node/level.h"
+#include "storage/compression.h"
+#include "storage/range_chunk.h"
 #include "tests/cluster/driver_world.h"
 
 /* How followers that are behind are brought up to date: which way, and that nobody has to wait for another. */
@@ -69,6 +72,36 @@ Test(catchup, the_next_snapshot_starts_while_the_peer_still_writes_the_last_ones
     uint64_t was = offered(2, 1);
     say_three(1, 2, WIRE_SNAPSHOT_DONE, was, raft_progress_of(&group()->raft, 2)->snapshot, 1);
     cr_assert_gt(raft_progress_of(&group()->raft, 2)->match, 0);
+}
+
+/* Sends range 1 to the peer, and returns the kind of its last chunk. */
+static uint8_t kind_of_chunk_for(uint16_t peer)
+{
+    catchup_start(group(), &(struct raft_append){.to = peer, .first = 1, .last = 1, .snapshot = true});
+    turn();
+    say_three(1, peer, WIRE_SNAPSHOT_ACK, offered(peer, 1), 0, 0);
+    settle();
+    struct bytes rest = buffer_view(&world.sent[peer]), entries;
+    struct message message;
+    struct range_chunk_front front = {0};
+    while (message_next(&rest, &message) == OK) {
+        if (message.type == WIRE_SNAPSHOT_CHUNK)
+            cr_assert_eq(range_chunk_open(bytes_skip(message.body, 16), &front, &entries), OK);
+    }
+    return front.kind;
+}
+
+Test(catchup, values_go_as_they_are_stored_only_when_all_members_can_read_that)
+{
+    begin_with_learners(1);
+    compression_enable(sim_kv.compression(engine_kv(world.node->host.engine)));
+    (void)put("key", 100);
+    settle();
+    checkpoint();
+    world.node->membership.table.level = LEVEL_STORED_VALUES - 1;
+    cr_expect_eq(kind_of_chunk_for(2), RANGE_CHUNK_ENTRIES);
+    world.node->membership.table.level = LEVEL_STORED_VALUES;
+    cr_expect_eq(kind_of_chunk_for(3), RANGE_CHUNK_STORED);
 }
 
 static void offer(uint16_t range)

@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "storage/compression.h"
 #include "storage/effect.h"
 #include "storage/range_chunk.h"
 #include "storage/range_meta.h"
@@ -34,8 +35,25 @@ static void check(struct bytes key, const struct value *value)
     ASSERT(key.size >= 2 && key.size <= KEY_SIZE_MAX_STORED);
     ASSERT(value->bytes.size <= VALUE_SIZE_MAX);
     ASSERT(value->version >> 48 == 0);
+    ASSERT(compression_saving(value) <= UINT16_MAX);
     touch(key);
     touch(value->bytes);
+}
+
+/* Takes the bytes for a dictionary, as a receiver does. */
+static void dictionary(struct bytes entries)
+{
+    static struct importer importer;
+    uint8_t id;
+    struct bytes bytes = range_chunk_dictionary_get(entries, &id);
+    importer = (struct importer){0};
+    if (importer_add(&importer, id, bytes) == OK) {
+        for (size_t size = 0; size <= entries.size && size < 8; size++) {
+            struct value value = {.bytes = bytes_of(entries.at, size), .is_compressed = true};
+            if (importer_accepts(&importer, &value)) ASSERT(compression_saving(&value) > 0);
+        }
+    }
+    importer_deinit(&importer);
 }
 
 static void chunk(const uint8_t *data, size_t size)
@@ -52,8 +70,10 @@ static void chunk(const uint8_t *data, size_t size)
     struct value value;
     size_t offset, whole;
     if (range_chunk_open(bytes_of(at, size), &front, &rest) == OK) {
+        if (front.kind == RANGE_CHUNK_DICTIONARY) dictionary(rest);
         if (range_chunk_part_get(rest, &key, &value, &offset, &whole) == OK) {
             ASSERT(offset + value.bytes.size <= whole && whole <= VALUE_SIZE_MAX);
+            ASSERT(!value.is_compressed);
             check(key, &value);
         }
         while (range_chunk_next(&rest, &key, &value) == OK)

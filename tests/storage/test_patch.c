@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/prng.h"
 #include "base/registry.h"
+#include "storage/compression.h"
 #include "storage/engine_internal.h"
 #include "storage/image.h"
 #include "storage/patch.h"
@@ -267,7 +268,7 @@ Test(patch, a_snapshot_has_the_pages_that_were_patched_after_its_index)
     replica_checkpoint(&replica);
     (void)patch_page(&replica, 1, base, 1);
     engine_checkpoint(replica.engine, ignore, NULL);
-    cr_assert_eq(snapshot_open(replica.engine, RANGE, &meta, &snapshot), OK);
+    cr_assert_eq(snapshot_open(replica.engine, RANGE, true, &meta, &snapshot), OK);
     cr_assert_eq(meta.index, base);
     (void)engine_checkpoint_step(replica.engine);
     while (snapshot_next(snapshot, &chunk) != ERR_NOT_FOUND)
@@ -323,12 +324,18 @@ Test(patch, a_snapshot_has_the_keys_that_were_patched_after_its_index_but_none_p
     struct bytes chunk;
     uint64_t entries, bytes;
     replica_create(&replica);
+    compression_enable(sim_kv.compression(engine_kv(replica.engine)));
+    for (int i = 0; i < 50;
+        i++) { /* the patched value is too short for a patch once it is compressed */
+        replica_put_value(&replica, RANGE + 1, (char[]){(char)('A' + i), '\0'},
+            bytes_of((uint8_t[300]){0}, 300), 0);
+    }
     uint64_t base = write_key(&replica, "patched", 0);
     replica_checkpoint(&replica);
     (void)write_key(&replica, "patched", base);
     (void)write_key(&replica, "later", 0);
     engine_checkpoint(replica.engine, ignore, NULL);
-    cr_assert_eq(snapshot_open(replica.engine, RANGE, &meta, &snapshot), OK);
+    cr_assert_eq(snapshot_open(replica.engine, RANGE, true, &meta, &snapshot), OK);
     cr_assert_eq(meta.index, base);
     (void)engine_checkpoint_step(replica.engine);
     while (snapshot_next(snapshot, &chunk) != ERR_NOT_FOUND)
@@ -359,7 +366,7 @@ Test(patch, a_snapshot_has_the_patched_keys_of_entries_that_its_source_has_yet_t
     replica_crash(&replica);
     replica.held = checkpointed;
     replica_open(&replica);
-    cr_assert_eq(snapshot_open(replica.engine, RANGE, &meta, &snapshot), OK);
+    cr_assert_eq(snapshot_open(replica.engine, RANGE, true, &meta, &snapshot), OK);
     cr_assert(meta.index == versions[KEYS - 1] && meta.whole_from > meta.index);
     while (snapshot_next(snapshot, &chunk) != ERR_NOT_FOUND)
         replica_poll(&replica);

@@ -444,7 +444,7 @@ static struct range_meta transfer(
     struct snapshot *snapshot;
     struct install *install;
     struct outcome outcome = {0};
-    cr_assert_eq(snapshot_open(source->engine, range, &meta, &snapshot), OK);
+    cr_assert_eq(snapshot_open(source->engine, range, true, &meta, &snapshot), OK);
     expect_snapshot(target, range);
     cr_assert_eq(install_begin(target->engine, range, &target->ranges[range].meta, install_done,
                      &outcome, &install),
@@ -674,7 +674,7 @@ Test(replicated, a_crash_at_any_transaction_of_an_install_leaves_the_mark)
         struct snapshot *snapshot;
         struct install *install;
         struct outcome outcome = {0};
-        cr_assert_eq(snapshot_open(source.engine, 2, &meta, &snapshot), OK);
+        cr_assert_eq(snapshot_open(source.engine, 2, true, &meta, &snapshot), OK);
         expect_snapshot(&target, 2);
         struct range_meta before = target.ranges[2].meta;
         sim_kv_fail_commit(target.stores, "node", commit, ERR_IO);
@@ -719,7 +719,7 @@ Test(replicated, writes_during_a_snapshot_are_made_good_by_the_log)
     struct snapshot *snapshot;
     struct install *install;
     struct outcome outcome = {0};
-    cr_assert_eq(snapshot_open(source.engine, 2, &meta, &snapshot), OK);
+    cr_assert_eq(snapshot_open(source.engine, 2, true, &meta, &snapshot), OK);
     lsn_t from = source.seen;
     expect_snapshot(&target, 2);
     cr_assert_eq(
@@ -773,7 +773,7 @@ Test(replicated, damaged_or_misplaced_chunks_are_refused)
     struct bytes chunk;
     uint8_t *copies[3];
     size_t sizes[3];
-    cr_assert_eq(snapshot_open(source.engine, 2, &meta, &snapshot), OK);
+    cr_assert_eq(snapshot_open(source.engine, 2, true, &meta, &snapshot), OK);
     for (int i = 0; i < 3; i++) {
         cr_assert_eq(next_chunk(&source, snapshot, &chunk), OK);
         copies[i] = malloc(chunk.size);
@@ -842,7 +842,7 @@ Test(replicated, a_damaged_source_stops_its_snapshot)
     struct range_meta meta;
     struct snapshot *snapshot;
     struct bytes chunk;
-    cr_assert_eq(snapshot_open(source.engine, 2, &meta, &snapshot), OK);
+    cr_assert_eq(snapshot_open(source.engine, 2, true, &meta, &snapshot), OK);
     enum err err;
     while ((err = next_chunk(&source, snapshot, &chunk)) == OK)
         ;
@@ -861,7 +861,7 @@ static uint64_t entries_sent_after_a_rewrite(uint16_t range)
     replica_checkpoint(&source);
     struct range_meta meta;
     struct snapshot *snapshot;
-    cr_assert_eq(snapshot_open(source.engine, range, &meta, &snapshot), OK);
+    cr_assert_eq(snapshot_open(source.engine, range, true, &meta, &snapshot), OK);
     replica_put(&source, range, "b", "2");
     replica_checkpoint(&source);
     struct bytes chunk;
@@ -888,12 +888,12 @@ Test(replicated, what_cannot_be_a_source_says_so)
     replica_create(&source);
     struct range_meta meta;
     struct snapshot *snapshots[5];
-    cr_assert_eq(snapshot_open(source.engine, 2, &meta, &snapshots[0]), ERR_NOT_FOUND);
+    cr_assert_eq(snapshot_open(source.engine, 2, true, &meta, &snapshots[0]), ERR_NOT_FOUND);
     replica_put(&source, 2, "a", "1");
     replica_checkpoint(&source);
     for (int i = 0; i < 4; i++)
-        cr_assert_eq(snapshot_open(source.engine, 2, &meta, &snapshots[i]), OK);
-    cr_assert_eq(snapshot_open(source.engine, 2, &meta, &snapshots[4]), ERR_AGAIN, "a fifth");
+        cr_assert_eq(snapshot_open(source.engine, 2, true, &meta, &snapshots[i]), OK);
+    cr_assert_eq(snapshot_open(source.engine, 2, true, &meta, &snapshots[4]), ERR_AGAIN, "a fifth");
     for (int i = 0; i < 4; i++) {
         struct bytes chunk;
         cr_assert_eq(next_chunk(&source, snapshots[i], &chunk), OK);
@@ -910,7 +910,7 @@ Test(replicated, what_cannot_be_a_source_says_so)
         install_begin(source.engine, 2, &source.ranges[2].meta, install_done, &outcome, &install),
         OK);
     replica_poll(&source);
-    cr_assert_eq(snapshot_open(source.engine, 2, &meta, &snapshots[0]), ERR_CLOSED);
+    cr_assert_eq(snapshot_open(source.engine, 2, true, &meta, &snapshots[0]), ERR_CLOSED);
     install_close(install);
     cr_assert_not(outcome.ended, "who closes it does not want to know");
     replica_destroy(&source);
@@ -928,7 +928,7 @@ Test(replicated, a_vote_during_an_install_is_kept)
     struct install *install;
     struct outcome outcome = {0};
     struct bytes chunk;
-    cr_assert_eq(snapshot_open(source.engine, 2, &meta, &snapshot), OK);
+    cr_assert_eq(snapshot_open(source.engine, 2, true, &meta, &snapshot), OK);
     expect_snapshot(&target, 2);
     cr_assert_eq(
         install_begin(target.engine, 2, &target.ranges[2].meta, install_done, &outcome, &install),

@@ -77,6 +77,7 @@ static void open_side(struct side *side)
         .log_bytes_max = 64 << 20,
         .map_size = UINT64_C(4) << 30,
         .background = true,
+        .compression = true,
         .create = true,
         .ctx = side,
         .on_durable = on_durable,
@@ -89,6 +90,7 @@ static void open_side(struct side *side)
     err = engine_open(&config, &report, &side->engine);
     if (err != OK) fprintf(stderr, "%s\n", report.detail);
     ASSERT(err == OK);
+    engine_raise_format(side->engine);
 }
 
 static int remove_one(const char *name, const struct stat *status, int kind, struct FTW *where)
@@ -183,7 +185,7 @@ static void transfer(struct side *source, struct side *target, bool disturb)
     struct snapshot *snapshot;
     struct install *install;
     struct outcome outcome = {0};
-    enum err err = snapshot_open(source->engine, MOVED, &meta, &snapshot);
+    enum err err = snapshot_open(source->engine, MOVED, true, &meta, &snapshot);
     ASSERT(err == OK);
     if (engine_range_in_memory(target->engine, MOVED)) checkpoint(target);
     target->metas[MOVED].flags = RANGE_META_INSTALLING;

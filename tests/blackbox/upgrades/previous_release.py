@@ -7,7 +7,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from backups.regroup_backup import back_up, contents, fill, layout, set_layout  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, ClusterNode  # noqa: E402
 from lib import DURAMEN, Node, check, eventually, main, run, temp_folder  # noqa: E402
 from released import PREVIOUS, released  # noqa: E402
 
@@ -92,6 +92,40 @@ def test_one_new_member() -> None:
 def test_one_old_member() -> None:
     """The old one is the founder, because a new founder would at once use a protocol that the old one lacks."""
     check_mixed([released(PREVIOUS), DURAMEN, DURAMEN])
+
+
+def test_new_replicas_get_compressed_values_before_and_after_the_upgrade() -> None:
+    values = {b"%d" % i: b'{"user":%d,"plan":"team","theme":"dark"}' % i * 10 for i in range(40000)}
+    plain_bytes = sum(map(len, values.values()))
+
+    def copy(source: ClusterNode, target: ClusterNode, program: str) -> float:
+        """Starts a new node, and returns the bytes of the snapshots that it gets."""
+        eventually(lambda: source.run("leader", "transfer", source.name).code == 0, what="one node leads all ranges")
+        before = source.metric("duramen_snapshot_bytes_total")
+        target.program = program
+        target.start()
+        cluster.settle(replicas=len(cluster))
+        cluster.caught_up()
+        client = target.client()
+        client.must("READONLY")
+        check(client.must_all([("GET", key) for key in values]) == list(values.values()))
+        check(target.metric("duramen_store_compression_saved_bytes") > plain_bytes / 2)
+        return float(source.metric("duramen_snapshot_bytes_total") - before)
+
+    with Cluster(0, ranges=1, settle=False) as cluster:
+        first = cluster.add(start=False)
+        first.program = released(PREVIOUS)
+        first.start().client().must_all([("SET", *pair) for pair in values.items()])
+        first.restart()  # the store has the values now
+        check(copy(first, cluster.add(start=False), DURAMEN) > plain_bytes)
+        check(copy(cluster[1], cluster.add(start=False), released(PREVIOUS)) > plain_bytes)
+        for node in (first, cluster[2]):
+            node.program = DURAMEN
+            node.restart()
+            cluster.settle()
+        eventually(lambda: all("protocol=8" in node.stderr() for node in cluster), what="the upgrade")
+        check(cluster[1].run("member", "replicas", 4).code == 0)
+        check(0 < copy(first, cluster.add(start=False), DURAMEN) < plain_bytes / 2)
 
 
 def test_a_setting_of_a_mixed_cluster_stays_on_its_node() -> None:
