@@ -424,20 +424,31 @@ def cold_rows(lab):
               got["beside"] / got["alone"], 3.0, least=False)
 
 
-def large_rows(lab):
+def large_pair(lab, measure):
     if shutil.which(lab.options.kvrocks) is None:
         raise Skip(f"{lab.options.kvrocks} is not installed")
     lab.stop_servers()
     try:
-        ours, theirs = (large.measure(lab, server, lab.big // 2) for server in ("duramen", "Kvrocks"))
+        return [measure(lab, server, lab.big // 2) for server in ("duramen", "Kvrocks")]
     except (PermissionError, FileNotFoundError) as error:
         raise Skip(f"it needs a cgroup with a limit on memory, and a block device: {error}") from error
+
+
+def large_rows(lab):
+    ours, theirs = large_pair(lab, large.measure)
     for name, what, unit, target in (
-            ("load", "load in random order", "/s", 1.3), ("overwrite", "overwrites", "/s", 1.3), ("get", "GET", "/s", 4.0),
-            ("mixed", "half GET and half SET", "/s", 2.5), ("slowest", "slowest write", " ms", 1.0),
-            ("written", "written for an overwrite", " B", 0.75), ("disk", "disk for a key", " B", 1.0)):
+            ("load", "load in random order", "/s", 1.3), ("overwrite", "overwrites", "/s", 2.0), ("get", "GET", "/s", 4.0),
+            ("mixed", "half GET and half SET", "/s", 2.5), ("slowest", "slowest write", " ms", 0.25),
+            ("written", "written for an overwrite", " B", 0.52), ("disk", "disk for a key", " B", 1.0)):
         yield Row("large", f"{count(lab.big // 2)} keys in 512 MiB, {what}, against Kvrocks", count(ours[name]) + unit,
                   count(theirs[name]) + unit, ours[name] / theirs[name], target, least=unit == "/s")
+
+
+def large_iops_rows(lab):
+    ours, theirs = large_pair(lab, large.measure_on_cloud_disk)
+    for name, what in (("overwrite", "overwrites"), ("mixed", "half GET and half SET"), ("get", "GET")):
+        yield Row("large-iops", f"{count(lab.big // 2)} keys in 512 MiB at {count(large.IOPS)} IOPS, {what}, against Kvrocks",
+                  f"{count(ours[name])}/s", f"{count(theirs[name])}/s", ours[name] / theirs[name], 1.2)
 
 
 def large_growth_rows(lab):
@@ -445,8 +456,8 @@ def large_growth_rows(lab):
     keys = lab.big // 2
     try:
         plain = large.measure_after_ordered_load(lab, keys)
-        for what, size, expires, targets in ((f"{count(keys)} keys that expire, against plain ones", keys, True, {"overwrite": 0.8}),
-                                             (f"{count(10 * keys)} keys against a tenth", 10 * keys, False, {"overwrite": 0.6, "get": 0.7})):
+        for what, size, expires, targets in ((f"{count(keys)} keys that expire, against plain ones", keys, True, {"overwrite": 0.85}),
+                                             (f"{count(10 * keys)} keys against a tenth", 10 * keys, False, {"overwrite": 0.8, "get": 0.7})):
             got = large.measure_after_ordered_load(lab, size, expires)
             for name, target in targets.items():
                 yield Row("large-growth", f"{name} in 512 MiB, {what}", f"{count(got[name])}/s", f"{count(plain[name])}/s",
@@ -568,6 +579,7 @@ ROWS = {
     "threads": threads_rows,
     "cold": cold_rows,
     "large": large_rows,
+    "large-iops": large_iops_rows,
     "large-growth": large_growth_rows,
     "continuous": continuous_rows,
     "backlog": backlog_rows,

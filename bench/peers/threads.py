@@ -12,6 +12,7 @@ from typing import Any
 
 from bench.peers.one_core import output_of
 from bench.runner.cgroup import memory_group, own_group, write_to
+from bench.runner.client import ask
 
 MEMORY = 256 << 20  # of the node and its page cache, in the row `cold`
 VALUE = 500
@@ -61,6 +62,11 @@ def confined(lab: Any, memory: int, start: Callable[[], Any]) -> Iterator[str]:
             lab.stop(process)
 
 
+def add_large_list(address: str) -> None:
+    """Most databases have a large collection, and a write must then find out whether it replaces one."""
+    ask(address, "RPUSH", "jobs", *(f"job:{number:028}" for number in range(10_000)))
+
+
 def drop_from_page_cache(path: str) -> None:
     with open(path, "rb") as file:
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
@@ -99,6 +105,7 @@ def cold_reads(lab: Any) -> dict[str, float]:
     reads hot keys, alone and beside the others. Medians of the rounds."""
     keys, store = 4 * MEMORY // VALUE, lab.path("cold/db/data.mdb")
     process, address, *_ = lab.start_duramen("cold")
+    add_large_list(address)
     lab.at_node(address, "--load-only", "--keys", keys, "--value-size", VALUE, "--random-values")
     lab.stop(process)
     drop_from_page_cache(store)
