@@ -430,6 +430,7 @@ static enum err open_parts(struct engine *engine, struct engine_report *report)
             ops, engine->kv, config->wake, config->wake_ctx, config->machine_memory},
         config->background));
     scrub_init(&engine->scrub, ops, engine->kv, config->ranges + 1, engine->damage);
+    engine->scrub.client_reads = &engine->disk_reader.cached.ended;
     if (config->checker != NULL) {
         TRY(orphans_init(&engine->orphans, &engine->checkpoint.checkpoints));
         TRY(scrub_set_checker(

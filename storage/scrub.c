@@ -2,7 +2,9 @@
 
 #include <stdlib.h>
 
+#include "base/io.h"
 #include "base/logger.h"
+#include "base/memory_shares.h"
 #include "storage/engine_meta.h"
 
 /* The scrub holds a snapshot of the store for one step only, since the file grows while one is held. So a checker sees
@@ -19,6 +21,7 @@ enum {
     STEP_BYTES = SCRUB_BYTES_PER_S / STEPS_PER_S,
     VALUE_BYTES = 1024, /* what a value costs beside its bytes */
     RANGE_BYTES = 16 << 10, /* and a range beside its values, or a page that is skipped */
+    YIELD_TIMES = 8,
 };
 
 void scrub_init(struct scrub *scrub, const struct kv_ops *ops, struct kv *kv, uint32_t ranges,
@@ -209,17 +212,31 @@ size_t scrub_step(struct scrub *scrub)
     return bytes;
 }
 
+/* Slow steps beside clients' reads mean that both queue for the disk. The scrub then rests longer, but never stops. */
+uint64_t scrub_rest_ns(size_t bytes, uint64_t took_ns, bool have_clients_read)
+{
+    uint64_t least = bytes * UINT64_C(1000000000) / SCRUB_BYTES_PER_S;
+    return have_clients_read ? share_within(YIELD_TIMES * took_ns, least, YIELD_TIMES * least) : least;
+}
+
+static uint64_t client_reads(const struct scrub *scrub)
+{
+    return scrub->client_reads == NULL ? 0 : atomic_load(scrub->client_reads);
+}
+
 static bool work(void *ctx)
 {
     struct scrub *scrub = ctx;
     thread_unlock(&scrub->thread);
+    uint64_t began_ns = clock_now_ns(), reads = client_reads(scrub);
     size_t bytes = 0;
     while (bytes < STEPS_AT_ONCE * (size_t)STEP_BYTES) {
         size_t read = scrub_step(scrub);
         bytes += read < STEP_BYTES ? STEP_BYTES : read;
     }
+    uint64_t rest_ns = scrub_rest_ns(bytes, clock_now_ns() - began_ns, client_reads(scrub) != reads);
     thread_lock(&scrub->thread);
-    (void)thread_rest(&scrub->thread, bytes * UINT64_C(1000000000) / SCRUB_BYTES_PER_S);
+    (void)thread_rest(&scrub->thread, rest_ns);
     return true;
 }
 

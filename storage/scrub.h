@@ -39,6 +39,7 @@ struct scrub {
     _Atomic uint64_t rounds; /* done */
     _Atomic uint64_t broken, orphans; /* the sums of `findings` */
     struct damage *damage;
+    const _Atomic uint64_t *client_reads; /* rises while clients read from the disk; NULL: unknown */
     const struct range_checker *checker; /* NULL: none */
     uint32_t data_ranges;
     struct orphans *queue; /* gets the orphans that the checker names */
@@ -66,5 +67,7 @@ enum err scrub_set_running(struct scrub *scrub, bool on) MUST_CHECK;
 void scrub_deinit(struct scrub *scrub);
 /* Checks some values (the thread does this); returns how many bytes it read. */
 size_t scrub_step(struct scrub *scrub);
+/* Returns how long the thread sleeps after steps that have read `bytes` in `took_ns`. */
+uint64_t scrub_rest_ns(size_t bytes, uint64_t took_ns, bool have_clients_read);
 
 #endif

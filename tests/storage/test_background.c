@@ -170,3 +170,12 @@ Test(background, a_count_takes_little_of_every_turn_and_is_exact)
     cr_assert_eq(engine_count_range(replica.engine, 1, 0), MANY);
     replica_destroy(&replica);
 }
+
+Test(background, the_scrub_rests_longer_only_if_it_is_slow_beside_the_reads_of_clients)
+{
+    const uint64_t second = 1000000000;
+    cr_expect_eq(scrub_rest_ns(SCRUB_BYTES_PER_S, second / 2, false), second);
+    cr_expect_eq(scrub_rest_ns(SCRUB_BYTES_PER_S, second / 100, true), second);
+    cr_expect_eq(scrub_rest_ns(SCRUB_BYTES_PER_S, second / 2, true), 4 * second);
+    cr_expect_eq(scrub_rest_ns(SCRUB_BYTES_PER_S, 100 * second, true), 8 * second);
+}
