@@ -13,6 +13,11 @@ enum {
     BRANCH_RECENT_NS = 1000000000,
     ABSENT_MOSTLY = 8,
     ABSENT_MAX = 16,
+    /* Reads are direct if the store is so many times larger than the memory. */
+    DIRECT_TIMES = 2,
+    SLOW_DIRECT_TIMES = 8,
+    SLOW_READS = 4000, /* in RATE_NS. Below that rate, direct reads save little CPU time. */
+    RATE_NS = 1000000000,
     CACHED_EVERY = 16, /* of the reads that could be direct */
     WARM_CACHED_EVERY = 64, /* once such reads have filled half of the memory */
     WASTE_PENALTY = 16, /* reads that are not direct after one that was in vain */
@@ -63,7 +68,7 @@ void disk_reader_close(struct disk_reader *reader)
 static bool is_leaf_of_large_store(const struct disk_reader *reader, const struct kv_page *page)
 {
     uint64_t memory = reader->config.machine_memory;
-    return page->kind == KV_LEAF && memory > 0 && page->store_size > 2 * memory;
+    return page->kind == KV_LEAF && memory > 0 && page->store_size > DIRECT_TIMES * memory;
 }
 
 static uint64_t resident_bit(const struct disk_reader *reader, const struct kv_page *page)
@@ -99,14 +104,31 @@ static bool probe(struct disk_reader *reader, const struct kv_page *page, bool i
 
 /* ---- reads ---- */
 
+static void measure_rate(struct disk_reader *reader, uint64_t now_ns)
+{
+    bool are_few = reader->added - reader->rate_added < SLOW_READS;
+    if (are_few && now_ns - reader->rate_ns < RATE_NS) return;
+    reader->is_slow = are_few;
+    reader->rate_ns = now_ns;
+    reader->rate_added = reader->added;
+}
+
+uint64_t disk_reader_paged_size(const struct disk_reader *reader)
+{
+    uint64_t memory = reader->config.machine_memory, size = reader->store_size;
+    uint64_t times = reader->is_slow ? SLOW_DIRECT_TIMES : DIRECT_TIMES;
+    return size > memory && size <= times * memory ? size : 0;
+}
+
 /* The page cache would evict the leaf before it is read again, and costs more CPU time than the read. Some leaves still
  * go there, so hot ones arrive in the end. */
 static bool should_be_direct(struct disk_reader *reader, const struct kv_page *page)
 {
     bool is_warm = reader->cached.added * KV_PAGE_SIZE > reader->config.machine_memory / 2;
     uint64_t every = is_warm ? WARM_CACHED_EVERY : CACHED_EVERY;
-    return is_leaf_of_large_store(reader, page) && reader->absent >= ABSENT_MOSTLY &&
-        reader->added % every != 0 && reader->added >= reader->direct_from &&
+    return is_leaf_of_large_store(reader, page) && disk_reader_paged_size(reader) == 0 &&
+        reader->absent >= ABSENT_MOSTLY && reader->added % every != 0 &&
+        reader->added >= reader->direct_from &&
         reader->config.ops->direct_file(reader->config.kv) >= 0 &&
         direct_reads_open(&reader->direct);
 }
@@ -176,6 +198,8 @@ const uint8_t *disk_reader_need(
         now_ns - recent->seen_ns < (is_branch ? BRANCH_RECENT_NS : RECENT_NS)) {
         return page->at;
     }
+    reader->store_size = page->store_size;
+    measure_rate(reader, now_ns);
     /* reads also end between two polls, and nobody would wake a command that waits for such a one */
     if (reader->added - reader->ended == DISK_READS_MAX) note_ended(reader);
     if (reader->added - reader->ended == DISK_READS_MAX) {

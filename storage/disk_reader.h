@@ -43,6 +43,9 @@ struct disk_reader {
     uint64_t resident_bits;
     uint32_t absent; /* rises while most leaves are not in memory */
     uint64_t direct_from; /* reads with lower numbers are not direct */
+    uint64_t store_size; /* as of the last search */
+    uint64_t rate_ns, rate_added; /* when the rate of reads was last measured, and `added` then */
+    bool is_slow; /* that rate was low: the disk allows no more, or clients ask for no more */
 };
 
 /* Without `background` there is neither thread nor event, and disk_reader_poll() waits for the reads. */
@@ -58,5 +61,7 @@ void disk_reader_submit(struct disk_reader *reader, uint32_t least);
 void disk_reader_poll(struct disk_reader *reader);
 /* True for 0, and false for a number that no read has yet. */
 bool disk_reader_has_ended(const struct disk_reader *reader, uint64_t number);
+/* Returns the size of the store if it exceeds the memory and all its reads go through the page cache; else 0. */
+uint64_t disk_reader_paged_size(const struct disk_reader *reader);
 
 #endif

@@ -299,7 +299,7 @@ bool engine_is_behind(const struct engine *engine)
     return engine->sealed.memtable != NULL && overfill(engine) > -THROTTLE_SLACK_PERCENT / 100.0;
 }
 
-/* The row cache gets what the two memtables leave of their budget. */
+/* The row cache may have what the two memtables leave of their budget. */
 void engine_fit_cache(struct engine *engine)
 {
     const struct memtable *other = engine->spare != NULL ? engine->spare : engine->sealed.memtable;
@@ -308,7 +308,7 @@ void engine_fit_cache(struct engine *engine)
         (other != NULL ? memtable_footprint(other) : 0) + engine->active.expiry.bytes +
         engine->sealed.expiry.bytes;
     size_t least = memory / 32; /* for the hottest rows, also under heavy writes */
-    row_cache_fit(&engine->cache, used + least < memory ? memory - used : least);
+    engine_limit_cache(engine, least, used + least < memory ? memory - used : least);
 }
 
 /* A checkpoint is throttled only under a light load, and while it proceeds twice as fast as the active memtable fills.

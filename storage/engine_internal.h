@@ -231,6 +231,9 @@ enum err engine_patched(
 
 /* ---- engine_prefetch.c ---- */
 
+/* Limits the row cache to `most` bytes, or as far down as `least` if the page cache saves more disk reads. */
+void engine_limit_cache(struct engine *engine, size_t least, size_t most);
+
 /* Adds the pages on the way to a key to the batch of engine_prefetch(). Returns whether one waits for the disk. */
 bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes key);
 

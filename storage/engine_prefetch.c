@@ -1,3 +1,4 @@
+#include "base/memory_shares.h"
 #include "storage/engine_internal.h"
 
 /* A lookup waits for one cache miss after another: the slot of the index, the record, and in the bottom store some
@@ -30,6 +31,13 @@ void engine_watch_faults(struct engine *engine)
 bool engine_is_cold(const struct engine *engine)
 {
     return engine->cold_until_ns != 0;
+}
+
+void engine_limit_cache(struct engine *engine, size_t least, size_t most)
+{
+    uint64_t paged_size = engine_is_cold(engine) ? disk_reader_paged_size(&engine->disk_reader) : 0;
+    size_t useful = row_cache_useful_bytes(&engine->cache, paged_size);
+    row_cache_fit(&engine->cache, share_within(useful, least, most));
 }
 
 bool engine_has_read(const struct engine *engine, uint64_t number)

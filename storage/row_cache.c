@@ -16,6 +16,7 @@ enum {
     CHUNK_BITS_MOST = 21, /* one huge page */
     CHUNKS_LEAST = 256, /* in the whole budget, so that a small share of it has several */
     CHUNKS_SMALL = 16, /* a cache may grow to so many even if most of its rows are dropped */
+    COMPARE_PUTS = 4096, /* between two comparisons with the page cache */
     DROPPED = 1, /* a position before every tail */
 };
 /* Changes the hash of a row that is only a header, so that no read of the value finds it. Both searches begin at the
@@ -111,7 +112,7 @@ static bool add_chunk(struct row_cache *cache, uint64_t position)
 
 void row_cache_init(struct row_cache *cache, size_t memory)
 {
-    *cache = (struct row_cache){.chunk_bits = CHUNK_BITS_MOST};
+    *cache = (struct row_cache){.chunk_bits = CHUNK_BITS_MOST, .useful_bytes = SIZE_MAX};
     while (cache->chunk_bits > CHUNK_BITS_LEAST && chunk_size(cache) * CHUNKS_LEAST > memory)
         cache->chunk_bits--;
     cache->tail = cache->head = chunk_size(cache);
@@ -149,6 +150,19 @@ void row_cache_fit(struct row_cache *cache, size_t limit)
     ASSERT_IF(cache->chunks.count > 0, row_cache_bytes(cache) <= limit);
 }
 
+/* A byte of the page cache answers at least 1 / paged_size of the reads that miss this cache. Each such read adds a
+ * row, which its command then finds. Only the other hits have saved a read. */
+size_t row_cache_useful_bytes(struct row_cache *cache, uint64_t paged_size)
+{
+    if (paged_size != 0 && cache->puts < COMPARE_PUTS) return cache->useful_bytes;
+    size_t bytes = row_cache_bytes(cache);
+    double saved = (double)cache->hits - (double)cache->puts;
+    bool pays = paged_size == 0 || saved * (double)paged_size > (double)cache->puts * (double)bytes;
+    cache->useful_bytes = pays ? SIZE_MAX : bytes - bytes / 8;
+    cache->hits = cache->puts = 0;
+    return cache->useful_bytes;
+}
+
 size_t row_cache_bytes(const struct row_cache *cache)
 {
     return key_index_bytes(&cache->index) + (cache->chunks.count << cache->chunk_bits);
@@ -164,7 +178,7 @@ static inline bool is_row_of(const struct row *row, uint16_t range, struct bytes
     return row->range == range && bytes_equal(bytes_of(row->key, row->key_size), key);
 }
 
-bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+bool row_cache_get(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
     struct value *value_out)
 {
     struct key_probe probe = key_index_probe(&cache->index, hash);
@@ -174,6 +188,7 @@ bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range,
             .expires_ms = row->expires_ms,
             .version = row->version,
             .flags = row->flags};
+        cache->hits++;
         return true;
     }
     return false;
@@ -209,10 +224,11 @@ void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struc
     if (value->bytes.size > 0) memcpy(row->key + key.size, value->bytes.at, value->bytes.size);
     key_index_add(&cache->index, hash, (uint32_t)(cache->head / UNIT));
     cache->head += size;
+    cache->puts++;
 }
 
-bool row_cache_get_header(const struct row_cache *cache, uint32_t hash, uint16_t range,
-    struct bytes key, struct value *value_out)
+bool row_cache_get_header(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    struct value *value_out)
 {
     if (row_cache_get(cache, hash, range, key, value_out)) return true;
     if (!row_cache_get(cache, hash ^ HEADER_BIT, range, key, value_out)) return false;

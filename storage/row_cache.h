@@ -29,6 +29,8 @@ struct row_cache {
     uint64_t tail, head; /* byte positions: the start of the first chunk, and of the next row */
     size_t limit;
     bool has_headers; /* some row may be only a header */
+    uint64_t hits, puts; /* since row_cache_useful_bytes() last compared them */
+    size_t useful_bytes; /* its result */
 };
 
 /* Makes an empty cache with a limit of 0. `memory`, the highest limit, decides the size of its chunks. */
@@ -37,21 +39,24 @@ void row_cache_init(struct row_cache *cache, size_t memory);
 void row_cache_clear(struct row_cache *cache);
 /* Sets the limit, and evicts rows until a new chunk fits in it. A cache of mostly dropped rows stops growing. */
 void row_cache_fit(struct row_cache *cache, size_t limit);
+/* Returns how much memory saves more disk reads here than in the page cache; SIZE_MAX: all that the cache can get.
+ * `paged_size` is the size of the store that the page cache holds a part of, or 0 if it has no use for more memory. */
+size_t row_cache_useful_bytes(struct row_cache *cache, uint64_t paged_size);
 /* Memory in use, with the index. */
 size_t row_cache_bytes(const struct row_cache *cache);
 /* Returns whether the cache cannot grow until row_cache_fit() has evicted rows. */
 bool row_cache_is_full(const struct row_cache *cache);
 
 /* False: the key is not cached. The value borrows until the next row_cache_fit() or row_cache_clear(). */
-bool row_cache_get(const struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+bool row_cache_get(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
     struct value *value_out);
 /* Copies key and value, unless they are large or the cache is at its limit. */
 void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
     const struct value *value);
 /* These two also take rows that are only a header: a value with its size and bytes.at NULL. A value without bytes
  * becomes such a row, as does one that is too large for the cache. */
-bool row_cache_get_header(const struct row_cache *cache, uint32_t hash, uint16_t range,
-    struct bytes key, struct value *value_out);
+bool row_cache_get_header(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
+    struct value *value_out);
 void row_cache_put_header(struct row_cache *cache, uint32_t hash, uint16_t range, struct bytes key,
     const struct value *value);
 /* Drops the rows of all keys with this hash. */

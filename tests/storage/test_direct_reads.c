@@ -83,7 +83,7 @@ static uint8_t read_key(unsigned number)
     return letter;
 }
 
-static void start(void)
+static void start_with(size_t memory, uint64_t machine_memory)
 {
     ops = kv_lmdb;
     ops.is_in_memory = is_in_memory;
@@ -92,12 +92,17 @@ static void start(void)
     ops.direct_file = direct_file;
     char root[sizeof store.root];
     cr_assert(temp_folder(root, sizeof root, "store"));
-    store = (struct harness){.kv = &ops, .machine_memory = 4096};
+    store = (struct harness){.kv = &ops, .memory = memory, .machine_memory = machine_memory};
     harness_create_in(&store, root, 1);
     write_keys(0, KEYS, 'a');
     for (unsigned i = 0; i < 40; i++)
         cr_assert_eq(read_key(i), 'a');
     cached_reads = 0;
+}
+
+static void start(void)
+{
+    start_with(0, 4096);
 }
 
 static void stop(void)
@@ -177,4 +182,26 @@ Test(direct_reads, a_failed_read_is_repeated_through_the_page_cache)
         cr_assert_eq(read_key(i), 'a');
         cr_assert_gt(cached_reads, cached_before);
     }
+}
+
+/* Empties the row cache, reads each key once, and returns the size of the cache. */
+static uint64_t cache_after_sweep(void)
+{
+    struct engine_stats stats;
+    harness_clear(&store, 1);
+    for (unsigned i = 0; i < KEYS; i++)
+        cr_assert_eq(read_key(i), 'a');
+    engine_stats(store.engine, &stats);
+    return stats.cache_bytes;
+}
+
+Test(direct_reads, a_row_cache_without_hits_yields_to_the_page_cache)
+{
+    const uint64_t data = (uint64_t)KEYS * VALUE;
+    stop();
+    start_with(4 << 20, data); /* a little less than the store */
+    cr_assert_gt(cache_after_sweep(), data);
+    for (int sweep = 0; sweep < 10; sweep++)
+        (void)cache_after_sweep();
+    cr_expect_lt(cache_after_sweep(), data / 2);
 }

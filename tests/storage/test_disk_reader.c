@@ -9,6 +9,7 @@ enum { PAGE = 4096, PAGES = DISK_READS_MAX + 1 };
 
 static struct disk_reader reader;
 static bool in_memory[PAGES];
+static uint64_t store_size;
 static uint32_t started, started_at_first_wait, wakes, probes;
 
 static bool is_in_memory(const void *at)
@@ -25,6 +26,12 @@ static void fetch(const struct kv *kv, struct kv_extent extent, bool waits)
     if (waits) in_memory[extent.offset / PAGE - 1] = true;
 }
 
+static int direct_file(const struct kv *kv)
+{
+    (void)kv;
+    return -1;
+}
+
 static void wake(void *ctx)
 {
     (void)ctx;
@@ -33,8 +40,9 @@ static void wake(void *ctx)
 
 static void start(void)
 {
-    static const struct kv_ops ops = {.is_in_memory = is_in_memory, .fetch = fetch};
-    struct disk_reader_config config = {.ops = &ops, .wake = wake};
+    static const struct kv_ops ops = {
+        .is_in_memory = is_in_memory, .fetch = fetch, .direct_file = direct_file};
+    struct disk_reader_config config = {.ops = &ops, .wake = wake, .machine_memory = 1 << 20};
     cr_assert_eq(disk_reader_open(&reader, config, false), OK);
 }
 
@@ -48,7 +56,8 @@ static uint64_t need(uint32_t page, uint64_t now_ns)
 {
     struct kv_page leaf = {.kind = KV_LEAF,
         .extent = {.offset = ((uint64_t)page + 1) * PAGE, .size = PAGE},
-        .at = (const uint8_t *)&in_memory[page]};
+        .at = (const uint8_t *)&in_memory[page],
+        .store_size = store_size};
     uint64_t number;
     return disk_reader_need(&reader, &leaf, now_ns, &number) == NULL ? number : 0;
 }
@@ -89,6 +98,30 @@ Test(disk_reader, admits_a_page_that_was_evicted_right_after_its_read)
     read_all();
     in_memory[0] = false;
     cr_assert_eq(need(0, 2 * SECOND), 0);
+}
+
+/* Misses `rate` pages a second for two seconds, and returns disk_reader_paged_size(). */
+static uint64_t paged_size_at(uint64_t rate, uint64_t size)
+{
+    static uint64_t now_ns;
+    store_size = size;
+    for (uint32_t i = 0; i <= 2 * rate; i++) {
+        in_memory[i % PAGES] = false;
+        (void)need(i % PAGES, now_ns += SECOND / rate);
+        read_all();
+    }
+    return disk_reader_paged_size(&reader);
+}
+
+Test(disk_reader, the_rate_of_reads_decides_which_stores_rely_on_the_page_cache)
+{
+    const uint64_t memory = reader.config.machine_memory;
+    cr_expect_eq(paged_size_at(3000, memory), 0);
+    cr_expect_eq(paged_size_at(3000, 4 * memory), 4 * memory);
+    cr_expect_eq(paged_size_at(5000, 4 * memory), 0);
+    cr_expect_eq(paged_size_at(5000, 2 * memory), 2 * memory);
+    cr_expect_eq(paged_size_at(3000, 4 * memory), 4 * memory);
+    cr_expect_eq(paged_size_at(3000, 9 * memory), 0);
 }
 
 Test(disk_reader, makes_the_caller_wait_while_its_queue_is_full)

@@ -17,7 +17,7 @@ static int descriptor;
 static sem_t may_end, woken;
 static bool in_memory[PAGES];
 static uint32_t probes;
-static uint64_t now_ns;
+static uint64_t now_ns, store_size = UINT64_MAX;
 
 static bool is_in_memory(const void *at)
 {
@@ -47,7 +47,7 @@ static const uint8_t *need(uint64_t page)
     struct kv_page leaf = {.kind = KV_LEAF,
         .extent = {.offset = page * KV_PAGE_SIZE, .size = KV_PAGE_SIZE},
         .at = (const uint8_t *)&in_memory[page],
-        .store_size = UINT64_MAX};
+        .store_size = store_size};
     now_ns += 1000000000;
     const uint8_t *at = disk_reader_need(&reader, &leaf, now_ns, &(uint64_t){0});
     disk_reader_submit(&reader, 1);
@@ -109,6 +109,16 @@ Test(reader_threads, the_kernel_is_asked_only_for_leaves_that_were_cached)
     cr_assert_eq(probes, 0);
     cr_assert_not_null(need(0));
     cr_assert_eq(probes, 1);
+}
+
+Test(reader_threads, a_slow_disk_is_read_through_the_page_cache)
+{
+    store_size = 4 * reader.config.machine_memory;
+    in_memory[CACHED + 1] = true; /* as after a restart */
+    cr_assert_not_null(need(CACHED + 1));
+    cr_assert_null(need(CACHED + 2));
+    cr_assert_eq(reader.cached.added, reader.added);
+    cr_assert_eq(disk_reader_paged_size(&reader), store_size);
 }
 
 Test(reader_threads, a_read_that_cannot_start_wakes_the_owner)

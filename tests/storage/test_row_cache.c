@@ -24,7 +24,7 @@ static void put(struct row_cache *cache, unsigned number)
     row_cache_put(cache, key_index_hash(0, 1, key), 1, key, &value);
 }
 
-static bool has(const struct row_cache *cache, unsigned number)
+static bool has(struct row_cache *cache, unsigned number)
 {
     char at[TEXT];
     struct bytes key = key_of(number, at);
@@ -75,6 +75,36 @@ Test(row_cache, does_not_grow_for_rows_that_are_overwritten_after_their_read)
         put(&cache, i);
     }
     cr_expect(has(&cache, ROWS), "the cache grows again for rows that stay valid");
+    row_cache_clear(&cache);
+}
+
+/* Reads random keys as the engine does, with a store that has fewer bytes for a key than a row takes. */
+static void read_randomly(struct row_cache *cache, unsigned keys, uint64_t paged_size)
+{
+    enum { LIMIT = 16 << 20, LEAST = 1 << 20, READS = 300000 };
+    struct prng prng;
+    prng_init(&prng, keys);
+    for (unsigned i = 0; i < READS; i++) {
+        size_t useful = row_cache_useful_bytes(cache, paged_size);
+        row_cache_fit(cache, useful > LIMIT ? LIMIT : useful < LEAST ? LEAST : useful);
+        unsigned number = (unsigned)prng_below(&prng, keys);
+        if (has(cache, number)) continue;
+        put(cache, number);
+        (void)has(cache, number);
+    }
+}
+
+Test(row_cache, takes_memory_from_the_page_cache_only_for_keys_that_are_read_more_than_others)
+{
+    enum { ALL = 1000000, HOT = 100000, STORE = 30 * ALL };
+    struct row_cache cache;
+    row_cache_init(&cache, 16 << 20);
+    read_randomly(&cache, ALL, STORE);
+    cr_expect_lt(row_cache_bytes(&cache), 2 << 20);
+    read_randomly(&cache, HOT, STORE);
+    cr_expect_gt(row_cache_bytes(&cache), 5 << 20);
+    read_randomly(&cache, ALL, 0);
+    cr_expect_gt(row_cache_bytes(&cache), 15 << 20, "the page cache has no use for the memory");
     row_cache_clear(&cache);
 }
 
