@@ -1,5 +1,5 @@
 layer(sim_check SOURCES history.c linear.c linear_search.c linear_zones.c serial.c USES base)
-layer(sim_world SOURCES sim_clock.c sim_disk.c sim_file.c sim_kv.c sim_map.c sim_net.c USES storage)
+layer(sim_world SOURCES sim_clock.c sim_disk.c sim_file.c sim_kv.c sim_kv_blocks.c sim_kv_rot.c sim_map.c sim_net.c USES storage)
 layer(sim_chord SOURCES sim_chord.c sim_chord_monitor.c sim_chord_report.c USES cluster_ring m)
 layer(sim_directory SOURCES sim_directory.c sim_directory_cost.c sim_directory_plot.c sim_directory_report.c sim_directory_trace.c span.c USES modules_directory_trees m)
 layer(sim_lib

@@ -12,7 +12,6 @@
 #include "storage/engine_meta.h"
 #include "storage/expiry_journal.h"
 #include "storage/marker.h"
-#include "storage/runs/run.h"
 
 /* All databases of a store are one ordered map (sim_map.h); a key there starts with the number of its database. A
  * snapshot is one reference to a root, and a transaction is a root of its own that replaces the store's at commit. */
@@ -21,16 +20,6 @@ enum {
     SMALL_DISK_ROOM = 512 * 1024, /* never more ahead, so that it is used up within a run */
     CLEARED_DISK_ROOM = 8 << 20,
     DICTIONARY_SIZE = 128, /* so that a short run trains several */
-};
-
-struct kv_write {
-    struct kv_front front;
-    struct kv *kv;
-    struct map_node *root;
-    bool active;
-    bool replaced; /* by the last put or del */
-    struct buffer *deferred;
-    enum err failed;
 };
 
 struct kv {
@@ -358,62 +347,6 @@ static enum err sim_expired(struct kv_read *read, struct kv_expiry from, int64_t
         if (expires_ms > until || !each(ctx, load_u16_be(entry.at + 8), key, expires_ms)) break;
         node = sim_map_from(read->root, sim_map_key(node), true);
     }
-    return OK;
-}
-
-/* ---- blocks */
-
-static struct bytes block_name(uint8_t at[8], uint64_t number)
-{
-    store_u64_be(at, number);
-    return bytes_of(at, 8);
-}
-
-static enum err sim_block_get(struct kv_read *read, uint64_t number, struct bytes *block_out)
-{
-    ASSERT(read->active);
-    uint8_t at[8];
-    const struct map_node *node = map_get(read->root, SPACE_BLOCKS, block_name(at, number));
-    if (node == NULL) return ERR_NOT_FOUND;
-    *block_out = sim_map_value(node);
-    return OK;
-}
-
-static enum err sim_block_seek(struct kv_read *read, uint64_t *number)
-{
-    ASSERT(read->active);
-    uint8_t at[8], name[NAME_MAX_BYTES];
-    const struct map_node *node =
-        sim_map_from(read->root, name_of(name, SPACE_BLOCKS, block_name(at, *number)), false);
-    if (node == NULL || space_of(node) != SPACE_BLOCKS) return ERR_NOT_FOUND;
-    *number = load_u64_be(user_key(node).at);
-    return OK;
-}
-
-static const uint8_t *sim_block_admit(
-    struct kv_read *read, struct bytes part, enum kv_page_kind kind, const struct kv_gate *gate)
-{
-    struct kv_page page = {.kind = kind,
-        .extent = {hash64(0, part) * KV_PAGE_SIZE, KV_PAGE_SIZE},
-        .at = part.at,
-        .snapshot = read->kv->store->commits};
-    return gate->admit(gate->ctx, &page);
-}
-
-static enum err sim_block_put(struct kv_write *write, uint64_t number, struct bytes block)
-{
-    uint8_t at[8];
-    if (!write->active) return write->failed;
-    ASSERT(map_get(write->root, SPACE_BLOCKS, block_name(at, number)) == NULL);
-    map_put(&write->root, SPACE_BLOCKS, block_name(at, number), block);
-    return OK;
-}
-
-static enum err sim_block_del(struct kv_write *write, uint64_t number)
-{
-    uint8_t at[8];
-    if (!write->active) return write->failed;
-    map_del(&write->root, SPACE_BLOCKS, block_name(at, number));
     return OK;
 }
 
@@ -860,64 +793,9 @@ static uint64_t sim_reserve(struct kv *kv, uint64_t wanted)
     return store->taken > used ? store->taken - used : 0;
 }
 
-/* The damage is on the disk: snapshots that share the node see it too. */
-static void node_rot(const struct map_node *node, uint64_t bit)
+const struct map_node *sim_kv_root(struct sim_kv_world *world, const char *name)
 {
-    uint8_t *value = (uint8_t *)(uintptr_t)sim_map_value(node).at;
-    bit %= node->value_size * 8;
-    value[bit / 8] ^= (uint8_t)(1u << (bit % 8));
-}
-
-enum err sim_kv_rot(
-    struct sim_kv_world *world, const char *name, uint16_t range, struct bytes key, uint64_t bit)
-{
-    const struct map_node *node = map_get(store_find(world, name)->root, range, key);
-    if (node == NULL) return ERR_NOT_FOUND;
-    node_rot(node, bit);
-    return OK;
-}
-
-/* Flips a bit of the first value in a block of a run. False: the node is no such block. Pages of the tree and keys of
- * runs do not rot here, because only a real store can be condemned. */
-static bool rot_run(const struct map_node *node, struct prng *prng)
-{
-    uint64_t number = space_of(node) == SPACE_BLOCKS ? load_u64_be(user_key(node).at) : UINT64_MAX;
-    if (number % (1U << RUN_BLOCK_BITS) >= run_index_block(0)) return false;
-    uint8_t *page = (uint8_t *)(uintptr_t)sim_map_value(node).at;
-    size_t size = load_u16(page + RUN_PAGE_FRONT + 2);
-    if (size == 0) return false;
-    uint64_t bit = prng_below(prng, size * 8);
-    page[RUN_PAGE_FRONT + load_u16(page + sizeof(uint32_t)) + bit / 8] ^= (uint8_t)(1U << bit % 8);
-    return true;
-}
-
-enum err sim_kv_rot_any(struct sim_kv_world *world, const char *name, struct prng *prng,
-    uint16_t *range_out, struct bytes *key_out)
-{
-    const struct map_node *root = store_find(world, name)->root;
-    uint8_t end_at[NAME_MAX_BYTES];
-    struct bytes end = name_of(end_at, SPACE_META, bytes_of("", 0));
-    uint64_t values = 0;
-    *range_out = 0;
-    *key_out = bytes_of(NULL, 0);
-    for (int tries = 0; root != NULL && tries < 8; tries++) {
-        if (rot_run(sim_map_at(root, prng_below(prng, sim_map_count(root))), prng)) return OK;
-    }
-    /* values come before everything else; count them by their place */
-    for (const struct map_node *node = root; node != NULL;) {
-        if (bytes_compare(sim_map_key(node), end) < 0) {
-            values += sim_map_count(node->left) + 1;
-            node = node->right;
-        } else {
-            node = node->left;
-        }
-    }
-    if (values == 0) return ERR_NOT_FOUND;
-    const struct map_node *node = sim_map_at(root, prng_below(prng, values));
-    node_rot(node, prng_next(prng));
-    *range_out = (uint16_t)space_of(node);
-    *key_out = user_key(node);
-    return OK;
+    return store_find(world, name)->root;
 }
 
 uint64_t sim_kv_commits(struct sim_kv_world *world, const char *name)

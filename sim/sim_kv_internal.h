@@ -95,4 +95,25 @@ struct sim_cursor {
     uint8_t name[NAME_MAX_BYTES];
 };
 
+struct kv_write {
+    struct kv_front front;
+    struct kv *kv;
+    struct map_node *root;
+    bool active;
+    bool replaced; /* by the last put or del */
+    struct buffer *deferred;
+    enum err failed;
+};
+
+struct sim_kv_world;
+const struct map_node *sim_kv_root(struct sim_kv_world *world, const char *name);
+
+/* kv_ops of the same names, in sim_kv_blocks.c */
+enum err sim_block_get(struct kv_read *read, uint64_t number, struct bytes *block_out);
+enum err sim_block_seek(struct kv_read *read, uint64_t *number);
+const uint8_t *sim_block_admit(
+    struct kv_read *read, struct bytes part, enum kv_page_kind kind, const struct kv_gate *gate);
+enum err sim_block_put(struct kv_write *write, uint64_t number, struct bytes block);
+enum err sim_block_del(struct kv_write *write, uint64_t number);
+
 #endif

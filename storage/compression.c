@@ -27,7 +27,6 @@ enum {
     LEVEL = 1,
     PLAIN_MIN = 48,
     PLAIN_MAX = 64 << 10, /* the event loop decompresses a whole value for any read of it */
-    QUICK_MAX = 2048,
     TRAINED_IDS_MIN = 64, /* imports leave so many ids free for training */
     COPIES = 2,
     NAME_SIZE = 32,
@@ -333,33 +332,20 @@ static bool append_packed(struct compression *self, struct bytes plain, struct b
     return buffer_append(out, at, size) == OK;
 }
 
-static struct value pack_value(struct compression *self, uint16_t range, const struct value *value,
-    struct buffer *out, bool may_wait)
+struct value compression_pack(
+    struct compression *compression, uint16_t range, const struct value *value, struct buffer *out)
 {
     struct value stored = *value;
     size_t size = value->bytes.size, before = buffer_view(out).size;
     stored.is_compressed = false;
     /* a node cannot start without range 0, so that range depends on no dictionary */
-    if (!self->is_enabled || range == 0 || size < PLAIN_MIN || size > PLAIN_MAX) return stored;
-    if ((may_wait ? pthread_mutex_lock : pthread_mutex_trylock)(&self->lock) != 0) return stored;
-    if (may_wait) take_sample(self, value->bytes);
-    stored.is_compressed = append_packed(self, value->bytes, out);
-    pthread_mutex_unlock(&self->lock);
+    if (!compression->is_enabled || range == 0 || size < PLAIN_MIN || size > PLAIN_MAX) return stored;
+    pthread_mutex_lock(&compression->lock);
+    take_sample(compression, value->bytes);
+    stored.is_compressed = append_packed(compression, value->bytes, out);
+    pthread_mutex_unlock(&compression->lock);
     if (stored.is_compressed) stored.bytes = bytes_skip(buffer_view(out), before);
     return stored;
-}
-
-struct value compression_pack(
-    struct compression *compression, uint16_t range, const struct value *value, struct buffer *out)
-{
-    return pack_value(compression, range, value, out, true);
-}
-
-struct value compression_try_pack(
-    struct compression *compression, uint16_t range, const struct value *value, struct buffer *out)
-{
-    return value->bytes.size > QUICK_MAX ? *value
-                                         : pack_value(compression, range, value, out, false);
 }
 
 static size_t plain_size(struct bytes packed)

@@ -29,10 +29,6 @@ uint32_t compression_damage(const struct compression *compression);
 /* Returns the value to store. If it is compressed, its bytes were appended to `out`. */
 struct value compression_pack(
     struct compression *compression, uint16_t range, const struct value *value, struct buffer *out);
-/* Like compression_pack(), for the event loop. It trains no dictionary, and leaves a value plain if that is large or
- * another thread is compressing. */
-struct value compression_try_pack(
-    struct compression *compression, uint16_t range, const struct value *value, struct buffer *out);
 /* Adds new and repaired dictionaries to the transaction. Call it before every commit, and compression_committed() after
  * a successful one. */
 enum err compression_save(struct compression *compression, struct kv_write *write) MUST_CHECK;

@@ -405,59 +405,6 @@ static enum err lmdb_has(
     return OK;
 }
 
-/* Name in the database of counts: u16 range, u16 bucket, both big-endian; the range alone names the number of
- * its keys that expire. */
-MDB_val lmdb_count_name(uint8_t at[COUNT_NAME], uint16_t range, const uint16_t *bucket)
-{
-    store_u16_be(at, range);
-    if (bucket != NULL) store_u16_be(at + 2, *bucket);
-    return (MDB_val){.mv_size = bucket == NULL ? 2 : COUNT_NAME, .mv_data = at};
-}
-
-int lmdb_count_get(
-    MDB_txn *txn, const struct kv *kv, uint16_t range, const uint16_t *bucket, uint64_t *count_out)
-{
-    uint8_t name[COUNT_NAME];
-    MDB_val key = lmdb_count_name(name, range, bucket), stored;
-    int code = lmdb_entry_get(txn, kv->counts, &key, &stored);
-    *count_out = 0;
-    if (code == MDB_NOTFOUND) return MDB_SUCCESS;
-    if (code != MDB_SUCCESS) return code;
-    if (stored.mv_size != sizeof(uint64_t)) return MDB_CORRUPTED;
-    *count_out = load_u64(stored.mv_data);
-    return MDB_SUCCESS;
-}
-
-static enum err lmdb_count(
-    struct kv_read *read, uint16_t range, uint16_t bucket, uint64_t *count_out)
-{
-    ASSERT(read->active);
-    int code = lmdb_count_get(read->txn, read->kv, range, &bucket, count_out);
-    return read_result(read, read->kv->range_count + OTHER_COUNTS, code);
-}
-
-static enum err lmdb_counts(struct kv_read *read, uint16_t range,
-    void (*each)(void *ctx, uint16_t bucket, uint64_t count), void *ctx)
-{
-    ASSERT(read->active);
-    uint32_t database = read->kv->range_count + OTHER_COUNTS;
-    MDB_cursor *cursor;
-    int code = lmdb_cursor_new(read->txn, read->kv->counts, &cursor);
-    if (code != MDB_SUCCESS) return read_result(read, database, code);
-    uint8_t front[COUNT_NAME];
-    MDB_val key = lmdb_count_name(front, range, NULL), stored;
-    struct bytes prefix = bytes_of(front, 2);
-    code = lmdb_cursor_move(cursor, &key, &stored, MDB_SET_RANGE);
-    while (code == MDB_SUCCESS && bytes_have_prefix(bytes_of_val(key), prefix)) {
-        const uint8_t *at = key.mv_data;
-        if (key.mv_size == COUNT_NAME && stored.mv_size == sizeof(uint64_t))
-            each(ctx, load_u16_be(at + 2), load_u64(stored.mv_data));
-        code = lmdb_cursor_move(cursor, &key, &stored, MDB_NEXT);
-    }
-    mdb_cursor_close(cursor);
-    return code == MDB_NOTFOUND ? OK : read_result(read, database, code);
-}
-
 /* A meta value is stored behind u32 crc32c of its name and itself. */
 uint32_t lmdb_meta_checksum(const char *name, struct bytes value)
 {

@@ -318,6 +318,24 @@ int lmdb_markers_sweep(
 enum err lmdb_has_marker(
     struct kv_read *read, uint16_t range, struct bytes key, struct bytes owner);
 
+/* kv_ops of the same names, in kv_lmdb_counts.c */
+enum err lmdb_count(struct kv_read *read, uint16_t range, uint16_t bucket, uint64_t *count_out);
+enum err lmdb_counts(struct kv_read *read, uint16_t range,
+    void (*each)(void *ctx, uint16_t bucket, uint64_t count), void *ctx);
+
+/* In kv_lmdb_write.c: as lmdb_look_before_other(), for any database; MDB_NEXT that may follow a removal. */
+int lmdb_look_before(
+    struct kv_write *write, uint32_t database, struct lmdb_tree *tree, struct bytes key, bool removes);
+int lmdb_move_on(MDB_cursor *cursor, MDB_val *key_out, MDB_val *stored_out);
+
+/* In kv_lmdb_lift.c, within a guarded section. Call after an insert, with the range's cursor on it. */
+int lmdb_lift_rest_of_leaf(struct kv_write *write, uint16_t range);
+/* Lifts all entries from `first` to the end of the leaf of `last`, unless they have more than `most` bytes. */
+int lmdb_lift_leaves(
+    struct kv_write *write, uint16_t range, struct bytes first, struct bytes last, size_t most);
+/* Puts back the lifted entries up to `name`, or with NULL all. No other change may see the range without them. */
+int lmdb_put_back(struct kv_write *write, const struct bytes *name);
+
 /* kv_ops of the same names, in kv_lmdb_blocks.c */
 enum err lmdb_block_get(struct kv_read *read, uint64_t number, struct bytes *block_out);
 enum err lmdb_block_seek(struct kv_read *read, uint64_t *number);

@@ -18,7 +18,7 @@
  * that ordered loads leave full pages.
  *
  * Damage. LMDB edits pages using the offsets in them, so every page that a change will touch is checked before
- * (look_before(), lmdb_pages.h). If one is damaged, the transaction ends with ERR_UNREADABLE and nothing was
+ * (lmdb_look_before(), lmdb_pages.h). If one is damaged, the transaction ends with ERR_UNREADABLE and nothing was
  * changed; but new data cannot be written to the store any more, so the store is condemned: it tells its owner,
  * and by a mark in its folder the next process. If there is a fault in spite of the check, LMDB's state in memory
  * may be wrong: so the process reports it and ends (write_lost()). */
@@ -73,7 +73,7 @@ _Noreturn static void write_lost(struct kv *kv)
 }
 
 /* Before every change: are the pages sound that LMDB is going to edit? */
-static int look_before(struct kv_write *write, uint32_t database, struct lmdb_tree *tree,
+int lmdb_look_before(struct kv_write *write, uint32_t database, struct lmdb_tree *tree,
     struct bytes key, bool removes)
 {
     struct fault_guard guard;
@@ -91,7 +91,7 @@ static int look_before(struct kv_write *write, uint32_t database, struct lmdb_tr
 
 int lmdb_look_before_other(struct kv_write *write, enum other other, struct bytes key, bool removes)
 {
-    return look_before(write, write->kv->range_count + other, &write->others[other], key, removes);
+    return lmdb_look_before(write, write->kv->range_count + other, &write->others[other], key, removes);
 }
 
 /* A database as the transaction found it. Its record is written anew when it is changed. */
@@ -108,7 +108,7 @@ static int tree_load(struct kv_write *write, uint32_t database, struct lmdb_tree
 }
 
 /* To the next entry, maybe after a removal: then nothing is left of the key that *key_out is, to compare with. */
-static int cursor_next(MDB_cursor *cursor, MDB_val *key_out, MDB_val *stored_out)
+int lmdb_move_on(MDB_cursor *cursor, MDB_val *key_out, MDB_val *stored_out)
 {
     *key_out = (MDB_val){0};
     return lmdb_cursor_move(cursor, key_out, stored_out, MDB_NEXT);
@@ -261,7 +261,7 @@ static enum err write_range(struct kv_write *write, uint16_t range, struct range
     MDB_val last = {0}, ignored;
     /* the cursor will write from where it stands */
     memset(state->last, UINT8_MAX, KEY_NAME_MAX);
-    code = look_before(write, range, &state->tree, bytes_of(state->last, KEY_NAME_MAX), false);
+    code = lmdb_look_before(write, range, &state->tree, bytes_of(state->last, KEY_NAME_MAX), false);
     if (code == MDB_SUCCESS) code = lmdb_cursor_move(state->cursor, &last, &ignored, MDB_LAST);
     state->last_size = 0;
     if (code == MDB_SUCCESS) {
@@ -391,114 +391,11 @@ static int expiry_move(struct kv_write *write, uint16_t range, struct bytes key,
     return expiry_change(write, (struct kv_expiry){new_ms, range, key}, rest, true);
 }
 
-/* ---- full leaves ----
- *
- * LMDB splits a leaf in the middle, unless the new key is its last. So keys that arrive in order would leave leaves
- * half empty whenever some other key follows them, such as one of another bucket. */
-
-enum { LIFT_AFTER = 8, LIFTED_FRONT = 6 };
-
-/* Puts back the lifted entries up to `name`, or with NULL all. No other change may see the range without them. */
-static int put_back(struct kv_write *write, const struct bytes *name)
-{
-    struct lifted *lifted = &write->lifted;
-    int code = MDB_SUCCESS;
-    while (code == MDB_SUCCESS && buffer_view(&lifted->entries).size > 0) {
-        uint8_t *at = lifted->entries.at + lifted->entries.head;
-        MDB_val key = {load_u16(at), at + LIFTED_FRONT};
-        MDB_val stored = {load_u32(at + 2), at + LIFTED_FRONT + key.mv_size};
-        if (name != NULL && bytes_compare(bytes_of_val(key), *name) > 0) break;
-        size_t size = LIFTED_FRONT + key.mv_size + stored.mv_size;
-        fault_steps_anew();
-        code = mdb_cursor_put(write->ranges[lifted->range]->cursor, &key, &stored, MDB_NOOVERWRITE);
-        buffer_consume(&lifted->entries, size);
-    }
-    return code;
-}
-
-static bool is_below(MDB_val key, struct bytes high)
-{
-    return high.size == 0 || bytes_compare(bytes_of_val(key), high) < 0;
-}
-
-/* Lifts the entries before `high`, as far as they fit into `most` bytes. The range's cursor has just moved to the first
- * one, with the result `code`. Damage nearby only leaves entries in place. */
-static int lift(struct kv_write *write, uint16_t range, int code, MDB_val key, MDB_val stored,
-    struct bytes high, size_t most)
-{
-    struct range_write *state = write->ranges[range];
-    struct buffer *entries = &write->lifted.entries;
-    struct lmdb_tree tree = state->tree;
-    ASSERT(buffer_view(entries).size == 0);
-    write->lifted.range = range;
-    for (; code == MDB_SUCCESS && is_below(key, high);
-        code = cursor_next(state->cursor, &key, &stored)) {
-        size_t size = LIFTED_FRONT + key.mv_size + stored.mv_size;
-        uint8_t *at = buffer_view(entries).size + size <= most ? buffer_reserve(entries, size) : NULL;
-        if (at == NULL || look_before(write, range, &tree, bytes_of_val(key), true) != MDB_SUCCESS)
-            break;
-        store_u16(at, (uint16_t)key.mv_size);
-        store_u32(at + 2, (uint32_t)stored.mv_size);
-        memcpy(
-            mempcpy(at + LIFTED_FRONT, key.mv_data, key.mv_size), stored.mv_data, stored.mv_size);
-        buffer_wrote(entries, size);
-        code = mdb_cursor_del(state->cursor, 0);
-        if (code != MDB_SUCCESS) return code;
-    }
-    return code == MDB_NOTFOUND ? MDB_SUCCESS : code;
-}
-
-/* A cursor that passes the entries before `high` ends on the leaf that begins there. */
-static bool is_next_leaf_sound(struct kv_write *write, uint16_t range, struct bytes high)
-{
-    struct lmdb_tree tree = write->ranges[range]->tree;
-    return high.size == 0 || look_before(write, range, &tree, high, false) == MDB_SUCCESS;
-}
-
-/* Call after an insert, with the range's cursor on it. */
-static int lift_rest_of_leaf(struct kv_write *write, uint16_t range)
-{
-    struct range_write *state = write->ranges[range];
-    struct lifted *lifted = &write->lifted;
-    lifted->inserts = lifted->leaf == state->tree.leaf ? lifted->inserts + 1 : 1;
-    lifted->leaf = state->tree.leaf;
-    if (lifted->inserts != LIFT_AFTER || buffer_view(&lifted->entries).size > 0 ||
-        !is_next_leaf_sound(write, range, state->tree.high))
-        return MDB_SUCCESS;
-    MDB_val key, stored = {0};
-    int code = cursor_next(state->cursor, &key, &stored);
-    return lift(write, range, code, key, stored, state->tree.high, KV_PAGE_SIZE);
-}
-
-/* Lifts all entries from `first` to the end of the leaf of `last`, unless they have more than `most` bytes. */
-static int lift_leaves(
-    struct kv_write *write, uint16_t range, struct bytes first, struct bytes last, size_t most)
-{
-    struct range_write *state = write->ranges[range];
-    int code = look_before(write, range, &state->tree, last, false);
-    struct bytes high = state->tree.high;
-    if (code == MDB_SUCCESS) code = look_before(write, range, &state->tree, first, true);
-    if (code != MDB_SUCCESS || !is_next_leaf_sound(write, range, high)) return code;
-    MDB_val key = val_of(first), stored = {0};
-    size_t size = 0;
-    for (code = lmdb_cursor_move(state->cursor, &key, &stored, MDB_SET_RANGE);
-        code == MDB_SUCCESS && is_below(key, high);
-        code = lmdb_cursor_move(state->cursor, &key, &stored, MDB_NEXT)) {
-        size += LIFTED_FRONT + key.mv_size + stored.mv_size;
-        if (size > most) return MDB_SUCCESS;
-    }
-    if (code != MDB_SUCCESS && code != MDB_NOTFOUND) return code;
-    if (size == 0 || buffer_reserve(&write->lifted.entries, size) == NULL) return MDB_SUCCESS;
-    key = val_of(first);
-    code = lmdb_cursor_move(state->cursor, &key, &stored, MDB_SET_RANGE);
-    return lift(write, range, code, key, stored, high, most);
-}
-
 /* write_range(), with no entry lifted. */
 static enum err write_whole_range(struct kv_write *write, uint16_t range, struct range_write **out)
 {
     TRY(write_range(write, range, out));
-    int code = put_back(write, NULL);
+    int code = lmdb_put_back(write, NULL);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
@@ -511,7 +408,7 @@ enum err lmdb_repack(
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
     enum err err = write_whole_range(write, range, &state);
-    int code = err == OK ? lift_leaves(write, range, first, last, most) : MDB_SUCCESS;
+    int code = err == OK ? lmdb_lift_leaves(write, range, first, last, most) : MDB_SUCCESS;
     fault_guard_end(&guard);
     return code == MDB_SUCCESS ? err : write_fail(write, code, false);
 }
@@ -528,8 +425,8 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
     /* a renewal is lost unless the key is there */
     if (renews) TRY(kv_value_renew(value, &(struct value){.flags = VALUE_LOST}, room));
     TRY(write_range(write, range, &state));
-    int code = put_back(write, range == write->lifted.range ? &key : NULL);
-    if (code == MDB_SUCCESS) code = look_before(write, range, &state->tree, key, false);
+    int code = lmdb_put_back(write, range == write->lifted.range ? &key : NULL);
+    if (code == MDB_SUCCESS) code = lmdb_look_before(write, range, &state->tree, key, false);
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
     if (given->bytes.size > INLINE_MAX) state->tree.has_overflow = true;
     MDB_val name = val_of(key);
@@ -568,7 +465,7 @@ static enum err put_entry(struct kv_write *write, uint16_t range, struct bytes k
         memcpy(state->last, key.at, key.size);
     }
     code = expiry_move(write, range, key, rest, old_ms, value->is_unindexed ? 0 : value->expires_ms);
-    if (code == MDB_SUCCESS && !beyond && !write->replaced) code = lift_rest_of_leaf(write, range);
+    if (code == MDB_SUCCESS && !beyond && !write->replaced) code = lmdb_lift_rest_of_leaf(write, range);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
 }
 
@@ -615,7 +512,7 @@ enum err lmdb_put(
 static int remove_current(
     struct kv_write *write, uint16_t range, MDB_cursor *cursor, struct bytes key, MDB_val stored)
 {
-    int code = look_before(write, range, &write->ranges[range]->tree, key, true);
+    int code = lmdb_look_before(write, range, &write->ranges[range]->tree, key, true);
     if (code != MDB_SUCCESS) return code;
     struct value old = sum_remove(write->ranges[range], range, key, bytes_of_val(stored));
     int64_t old_ms = kv_value_indexed(bytes_of_val(stored));
@@ -629,7 +526,7 @@ static int remove_named(struct kv_write *write, uint16_t range, struct bytes key
 {
     struct range_write *state = write->ranges[range];
     MDB_val name = val_of(key), stored;
-    int code = look_before(write, range, &state->tree, key, true);
+    int code = lmdb_look_before(write, range, &state->tree, key, true);
     if (code == MDB_SUCCESS) code = lmdb_cursor_move(state->cursor, &name, &stored, MDB_SET);
     if (code == MDB_NOTFOUND) return MDB_SUCCESS;
     write->replaced = true;
@@ -654,7 +551,7 @@ static int remove_first(struct kv_write *write, uint16_t range, MDB_val *name, M
     if (!lmdb_is_long(bytes_of_val(*name))) {
         int code = remove_current(write, range, cursor, bytes_of_val(*name), *stored);
         /* after a removal the cursor stands before the entry that followed */
-        return code == MDB_SUCCESS ? cursor_next(cursor, name, stored) : code;
+        return code == MDB_SUCCESS ? lmdb_move_on(cursor, name, stored) : code;
     }
     struct lmdb_long_walk walk;
     int code = lmdb_long_first(write, range, bytes_of_val(*name), &walk);
@@ -673,7 +570,7 @@ static enum err del_entry(struct kv_write *write, uint16_t range, struct bytes k
 {
     struct range_write *state;
     TRY(write_range(write, range, &state));
-    int code = put_back(write, range == write->lifted.range && !lmdb_is_long(key) ? &key : NULL);
+    int code = lmdb_put_back(write, range == write->lifted.range && !lmdb_is_long(key) ? &key : NULL);
     if (code == MDB_SUCCESS)
         code = lmdb_is_long(key) ? remove_long(write, range, key) : remove_named(write, range, key);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
@@ -697,7 +594,7 @@ enum err lmdb_mark(struct kv_write *write, uint16_t range, struct bytes key)
     ASSERT(range < write->kv->range_count);
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
-    int code = put_back(write, NULL);
+    int code = lmdb_put_back(write, NULL);
     if (code == MDB_SUCCESS) code = lmdb_markers_add(write, range, key);
     fault_guard_end(&guard);
     return code == MDB_SUCCESS ? OK : write_fail(write, code, false);
@@ -780,7 +677,7 @@ static enum err clear_bucket(
     if (code != MDB_SUCCESS) return write_fail(write, code, false);
 
     MDB_val name = val_of(front), stored;
-    if (!done) code = look_before(write, range, &state->tree, front, true);
+    if (!done) code = lmdb_look_before(write, range, &state->tree, front, true);
     if (!done && code == MDB_SUCCESS)
         code = lmdb_cursor_move(state->cursor, &name, &stored, MDB_SET_RANGE);
     for (uint32_t removed = 0; !done && code == MDB_SUCCESS; removed++) {
@@ -813,7 +710,7 @@ static enum err reset_range(struct kv_write *write, uint16_t range, uint32_t lim
     struct range_write *state;
     TRY(write_whole_range(write, range, &state));
     MDB_val name = {0}, stored;
-    int code = look_before(write, range, &state->tree, bytes_of_val(name), true);
+    int code = lmdb_look_before(write, range, &state->tree, bytes_of_val(name), true);
     if (code == MDB_SUCCESS) code = lmdb_cursor_move(state->cursor, &name, &stored, MDB_FIRST);
     uint64_t expiring = expiring_now(write, range) - (uint64_t)state->expiring;
     bool long_keys = lmdb_has_long_keys(write, range);
@@ -891,7 +788,7 @@ enum err lmdb_commit(struct kv_write *write)
     TRY(compression_save(write->kv->compression, write));
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) write_lost(write->kv);
-    int code = put_back(write, NULL);
+    int code = lmdb_put_back(write, NULL);
     if (code == MDB_SUCCESS) code = lmdb_counts_write(write);
     if (code == MDB_SUCCESS) code = sums_write(write);
     bool committing = code == MDB_SUCCESS;
