@@ -140,7 +140,7 @@ enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_
 {
     *checkpoint = (struct checkpoint){.config = *config,
         .clearing = {.kv = config->kv, .table = config->table, .journal = config->journal},
-        .upkeep = {.runs = config->runs, .limits = config->limits},
+        .upkeep = {.runs = config->runs, .limits = config->limits, .ahead = {.runs = config->runs, .background = config->background}},
         .preparer = {.ops = config->ops, .kv = config->kv, .background = config->background},
         .output = {.tree = config->runs->tree, .page_size = config->limits->page_size}};
     ASSERT(config->chunk_puts > 0);

@@ -489,6 +489,7 @@ static enum err drain(struct engine *engine, uint64_t until_ns)
             metas = false;
         }
         atomic_store(&engine->checkpoint.upkeep.hurry, UPKEEP_STOPS);
+        engine_release_reserve(engine, 0); /* the process may be killed before it has finished */
         TRY(checkpoint_wait(&engine->checkpoint, CLOSE_ATTEMPTS, until_ns));
         if (checkpoint_collect(&engine->checkpoint)) engine_publish(engine);
     }

@@ -37,6 +37,8 @@ void preparer_start(struct preparer *preparer, const struct memtable *memtable, 
 void preparer_deinit(struct preparer *preparer)
 {
     thread_stop(&preparer->thread);
+    free(preparer->reads.at);
+    free(preparer->read_ranges.at);
     batch_clear(&preparer->current);
     batch_clear(&preparer->next);
 }
@@ -64,6 +66,7 @@ static enum err route_entries(struct preparer *self, struct kv_read *read, uint6
     struct memtable_cursor cursor = self->cursor;
     struct memtable_entry entry;
     uint64_t weight = 0, run_bytes = 0;
+    self->reads.count = self->read_ranges.count = 0;
     uint64_t unit = self->routing.limits->page_size / 2; /* plain bytes of a run that weigh 1 */
     while (weight < most && has_entries(self, &cursor) && memtable_cursor_get(&cursor, &entry)) {
         struct prepared_entry *prepared = ARRAY_ADD(&self->next.entries);
@@ -79,6 +82,11 @@ static enum err route_entries(struct preparer *self, struct kv_read *read, uint6
             prepared->weight = (uint32_t)(run_bytes / unit + prepared->reads);
             run_bytes %= unit;
         }
+        if (prepared->reads) {
+            if (!ARRAY_ROOM(&self->reads, 1) || !ARRAY_ROOM(&self->read_ranges, 1)) return ERR_NOMEM;
+            self->reads.at[self->reads.count++] = (struct kv_ahead){entry.key, entry.tombstone && !prepared->takes_run};
+            self->read_ranges.at[self->read_ranges.count++] = entry.range;
+        }
         weight += prepared->weight;
         memtable_cursor_next(&cursor);
     }
@@ -88,21 +96,14 @@ static enum err route_entries(struct preparer *self, struct kv_read *read, uint6
 /* Starts the disk reads of the next batch. With `waits` it waits for them, and saves what the entries replace. */
 static void read_pages(const struct preparer *self, struct kv_read *read, bool waits)
 {
-    const struct prepared_batch *batch = &self->next;
-    struct memtable_cursor cursor = self->cursor;
-    for (size_t done = 0; done < batch->entries.count && has_entries(self, &cursor);) {
-        struct kv_ahead keys[KV_AHEAD_MAX];
-        struct memtable_entry entry;
-        size_t count = 0;
-        while (count < KV_AHEAD_MAX && done < batch->entries.count && memtable_cursor_get(&cursor, &entry)) {
-            const struct prepared_entry *prepared = &batch->entries.at[done++];
-            if (prepared->reads)
-                keys[count++] = (struct kv_ahead){entry.key, entry.tombstone && !prepared->takes_run};
-            memtable_cursor_next(&cursor);
+    const uint16_t *ranges = self->read_ranges.at;
+    for (size_t done = 0, count; done < self->reads.count; done += count) {
+        for (count = 1; count < KV_AHEAD_MAX && done + count < self->reads.count; count++) {
+            if (ranges[done + count] != ranges[done]) break;
         }
-        if (count == 0) continue;
-        self->ops->read_ahead(read, cursor.range, keys, count, waits);
-        if (waits && self->undo != NULL) undo_log_save(self->undo, read, cursor.range, keys, count);
+        const struct kv_ahead *keys = self->reads.at + done;
+        self->ops->read_ahead(read, ranges[done], keys, count, waits);
+        if (waits && self->undo != NULL) undo_log_save(self->undo, read, ranges[done], keys, count);
     }
 }
 
@@ -146,7 +147,8 @@ static enum err pack_values(struct preparer *self, struct kv_read *read, struct 
         }
         memtable_cursor_next(cursor);
     }
-    batch->entries.count = done;
+    while (batch->entries.count > done)
+        self->reads.count -= batch->entries.at[--batch->entries.count].reads;
     return OK;
 }
 

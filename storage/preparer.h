@@ -46,6 +46,8 @@ struct preparer {
     /* owned by the thread while it is not idle */
     struct routing routing;
     struct prepared_batch next;
+    ARRAY(struct kv_ahead) reads; /* the keys of its entries that read, */
+    ARRAY(uint16_t) read_ranges; /* and their ranges */
     struct memtable_cursor cursor; /* the first entry in neither batch */
 };
 

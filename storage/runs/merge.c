@@ -140,23 +140,24 @@ static enum err read_step(struct reader *reader, const struct run_stack *stack, 
     return OK;
 }
 
-enum err merge_step_read(struct merge_step *step, struct kv_read *read, const struct run_stack *stack,
-    bool walks, uint64_t bytes, int64_t now_ms)
+struct run_merge merge_of(const struct run_set *set, const struct run_stack *stack, bool walks)
 {
-    const struct run_set *set = runs_of(read);
+    struct run_merge merge = {.through = set->next_id - 1,
+        .range = stack->range,
+        .bucket = stack->bucket,
+        .walks = walks,
+        .position_size = sizeof stack->bucket};
+    store_u16_be(merge.position, stack->bucket);
+    return merge;
+}
+
+enum err merge_step_read(struct merge_step *step, struct kv_read *read, const struct run_merge *merge,
+    uint64_t bytes, int64_t now_ms)
+{
+    const struct run_stack *stack = run_set_stack(runs_of(read), merge->range, merge->bucket);
     ASSERT(bytes > 0 && step->changes.count == 0);
-    step->merge = set->merge;
-    step->begins = set->merge.through == 0;
-    ASSERT(step->begins || run_set_is_merging(set, stack));
-    if (step->begins) {
-        step->merge = (struct run_merge){.through = set->next_id - 1,
-            .range = stack->range,
-            .bucket = stack->bucket,
-            .walks = walks,
-            .keys = stack->keys,
-            .position_size = sizeof stack->bucket};
-        store_u16_be(step->merge.position, stack->bucket);
-    }
+    if (stack == NULL) return ERR_NOT_FOUND;
+    step->merge = *merge;
     struct reader reader = {
         .step = step, .heap.source = runs_source(read), .now_ms = now_ms};
     const struct kv_ops *tree = reader.heap.source.ops;
@@ -199,7 +200,7 @@ static enum err delete_passed(const struct merge_step *step, const struct kv_ops
 {
     for (size_t i = 0; i < stack->runs.count && stack->runs.at[i]->info.id <= step->merge.through; i++) {
         const struct run *run = stack->runs.at[i];
-        uint32_t block = step->begins ? 0 : run_block_of(run, run_page_of(run, from));
+        uint32_t block = run_block_of(run, run_page_of(run, from));
         uint32_t end = step->ends ? run_block_of(run, run->info.pages - 1) + 1
                                   : run_block_of(run, run_page_of(run, run_merge_position(&step->merge)));
         for (; block < end; block++)
@@ -209,8 +210,9 @@ static enum err delete_passed(const struct merge_step *step, const struct kv_ops
 }
 
 /* Guesses of the merge's runs stay in merge.keys until it ends. */
-static void begin(struct run_stack *stack, const struct run_merge *merge)
+static void begin(struct run_set *set, struct run_stack *stack, const struct run_merge *merge)
 {
+    set->merge.keys = stack->keys;
     stack->keys_guessed = stack->keys_since = 0;
     if (!run_stack_is_guessed(stack)) run_stack_counted(stack, merge->through);
     if (merge->walks) stack->listed_due = 0;
@@ -235,15 +237,16 @@ enum err merge_step_write(struct merge_step *step, const struct kv_ops *tree, st
     struct run_set *set = runs_edit(write);
     if (set == NULL) return ERR_NOMEM;
     struct run_stack *stack = run_set_stack(set, step->merge.range, step->merge.bucket);
-    ASSERT(stack != NULL && set->merge.through == (step->begins ? 0 : step->merge.through));
+    ASSERT(stack != NULL && (set->merge.through == 0 || set->merge.through == step->merge.through));
     int64_t keys = 0;
-    if (step->begins) begin(stack, &step->merge);
+    if (set->merge.through == 0) begin(set, stack, &step->merge);
     TRY(expiry_list_write(&step->list, tree, write, page_size,
         (struct run_info){.range = stack->range, .bucket = stack->bucket}));
     TRY(write_changes(step, tree, write, saves_space, &keys));
     TRY(delete_passed(step, tree, write, stack, run_merge_position(&set->merge)));
+    int64_t left = set->merge.keys - keys;
     set->merge = step->merge;
-    set->merge.keys -= keys;
+    set->merge.keys = left;
     stack->keys -= keys;
     stack->listed_due += step->due;
     if (step->ends) end(set, stack);

@@ -31,6 +31,7 @@ void upkeep_start(struct upkeep *upkeep, const struct upkeep_orders *orders)
 
 void upkeep_deinit(struct upkeep *upkeep)
 {
+    merge_ahead_deinit(&upkeep->ahead);
     free(upkeep->garbage.at);
     merge_step_deinit(&upkeep->merge);
 }
@@ -159,13 +160,21 @@ static enum err find_garbage(struct upkeep *upkeep, const struct run_source *sou
 static enum err read_merge(struct upkeep *upkeep, const struct run_source *source,
     const struct run_stack *stack, uint64_t weight, bool is_short)
 {
-    uint64_t keys = tree_keys(source, stack);
-    /* only a merge that walks can fill the leaves, and so cannot need more of them than it frees */
-    bool walks = is_short || entries_of(stack) * WALKS_FROM >= keys || has_stale_lists(upkeep, stack, keys);
-    bool is_sparse = !(runs_of(source->read)->merge.through != 0 ? runs_of(source->read)->merge.walks : walks);
+    const struct run_set *set = runs_of(source->read);
+    struct run_merge merge = set->merge;
+    if (merge.through == 0) {
+        uint64_t keys = tree_keys(source, stack);
+        /* only a merge that walks can fill the leaves, and so cannot need more of them than it frees */
+        merge = merge_of(set, stack,
+            is_short || entries_of(stack) * WALKS_FROM >= keys || has_stale_lists(upkeep, stack, keys));
+    }
+    uint64_t bytes = (merge.walks ? 1 + weight / PAGES_PER_WEIGHT : weight) * upkeep->limits->page_size;
     upkeep->step = UPKEEP_MERGES;
-    return merge_step_read(&upkeep->merge, source->read, stack, walks,
-        (is_sparse ? weight : 1 + weight / PAGES_PER_WEIGHT) * upkeep->limits->page_size, upkeep->orders.now_ms);
+    if (!merge_ahead_take(&upkeep->ahead, set, &upkeep->merge))
+        TRY(merge_step_read(&upkeep->merge, source->read, &merge, bytes, upkeep->orders.now_ms));
+    if (!upkeep->merge.ends && !is_short)
+        merge_ahead_start(&upkeep->ahead, &upkeep->merge, set->generation + 1, bytes, upkeep->orders.now_ms);
+    return OK;
 }
 
 static enum err read_step(
@@ -234,6 +243,7 @@ void upkeep_outcome(struct upkeep *upkeep, bool is_committed)
         if (!upkeep->is_owed) upkeep->spent += 1 + merge->entries + merge->walked / WALKED_PER_ENTRY;
         if (merge->ends) atomic_store(&upkeep->runs->has_garbage, true);
     }
+    if (upkeep->step != UPKEEP_MERGES || !is_committed) merge_ahead_drop(&upkeep->ahead);
     merge_step_deinit(&upkeep->merge);
     upkeep->step = UPKEEP_NONE;
 }

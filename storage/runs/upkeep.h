@@ -1,7 +1,7 @@
 #ifndef STORAGE_RUNS_UPKEEP_H
 #define STORAGE_RUNS_UPKEEP_H
 
-#include "storage/runs/merge.h"
+#include "storage/runs/merge_ahead.h"
 #include "storage/runs/recount.h"
 #include "storage/runs/run_limits.h"
 
@@ -23,10 +23,11 @@ struct upkeep_orders {
 /* How urgent the end of the checkpoint is. */
 enum upkeep_hurry { UPKEEP_HAS_TIME, UPKEEP_YIELDS /* does only what it owes */, UPKEEP_STOPS };
 
-/* The owner sets the first two fields and zeroes the rest. */
+/* The owner sets the first three fields and zeroes the rest. */
 struct upkeep {
     struct runs *runs;
     const struct run_limits *limits;
+    struct merge_ahead ahead;
     _Atomic int hurry; /* enum upkeep_hurry */
     _Atomic uint64_t steps, merged; /* since the start of the process; entries of runs */
 
