@@ -4,10 +4,11 @@
 #include "cluster/node/membership.h"
 #include "cluster/node/past.h"
 #include "cluster/node/prefetch.h"
+#include "cluster/node/read.h"
 #include "cluster/node/txn.h"
 #include "cluster/node/whole_values.h"
 
-/* The fake node has no large transactions and no long commands. */
+/* The fake node has no large transactions, no long commands and no estimated counts. */
 
 void node_txn_allow_large(struct node *node)
 {
@@ -230,4 +231,21 @@ bool node_renew(
 void node_expect_past(struct node *node)
 {
     (void)node;
+}
+
+bool node_counted_keys(struct node *node, uint16_t bucket)
+{
+    (void)bucket;
+    return node_counted(node);
+}
+
+uint64_t node_estimate(struct node *node, uint16_t only_range, uint16_t bucket, uint64_t count)
+{
+    (void)node, (void)only_range, (void)bucket;
+    return count;
+}
+
+bool node_counted_roughly(struct node *node)
+{
+    return node_counted(node);
 }

@@ -162,16 +162,6 @@ void node_watch_faults(struct node *node)
     (void)node;
 }
 
-bool node_counted_keys(struct node *node)
-{
-    return node_counted(node);
-}
-
-bool node_counted_roughly(struct node *node)
-{
-    return node_counted(node);
-}
-
 bool node_is_congested(const struct node *node, uint16_t range)
 {
     return node_holds_writes(node, range);
