@@ -79,6 +79,8 @@ static void plan(struct upkeep *upkeep, const struct run_source *source)
     uint64_t memtable = 1 + upkeep->limits->memtable_bytes / (MEMTABLE_ENTRY + entry_bytes);
     if (memtable < upkeep->orders.entries) memtable = upkeep->orders.entries;
     upkeep->budget = MEMTABLES_MAX * memtable;
+    /* a merge frees its indexes only when it ends */
+    if (totals.index_bytes > upkeep->limits->index_max) excess = totals.entries;
     upkeep->owed = excess > deep ? excess : deep;
     if (upkeep->owed > upkeep->budget) upkeep->owed = upkeep->budget;
     upkeep->is_planned = true;
