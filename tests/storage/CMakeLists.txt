@@ -23,3 +23,4 @@ unit_test(test_checkpoint_speed SOURCES test_checkpoint_speed.c harness.c USES s
 unit_test(test_checkpoint_room USES storage SUITES checkpoint_room)
 unit_test(test_full_disk SOURCES test_full_disk.c harness.c USES storage_archive SUITES full_disk LABELS search)
 unit_test(test_large_store SOURCES test_large_store.c harness.c USES storage_archive SUITES large_store LABELS search)
+unit_test(test_runs SOURCES test_runs.c harness.c USES storage_archive SUITES runs LABELS search)

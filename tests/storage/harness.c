@@ -89,6 +89,7 @@ enum err harness_try_open(struct harness *harness, const char *path, struct engi
         .log_bytes_max = harness->log_bytes != 0 ? harness->log_bytes : UINT64_C(1) << 30,
         .map_size = UINT64_C(1) << 30,
         .chunk_puts = 100,
+        .tiny_runs = harness->tiny_runs,
         .compression = true,
         .background = harness->background,
         .create = harness->folder.new,

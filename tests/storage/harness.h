@@ -19,6 +19,7 @@ struct harness {
     uint64_t log_bytes; /* budget of the log; 0: 1 GiB */
     const struct kv_ops *kv; /* NULL: kv_lmdb */
     uint64_t machine_memory;
+    bool tiny_runs; /* as in struct engine_config */
     bool background; /* the engine runs its own threads; not for harness_checkpoint() */
     struct folder folder;
     struct io io;

@@ -183,6 +183,7 @@ static void restart(void)
     snprintf(path, sizeof path, "%s/data", root);
     harness_close(&store, false);
     harness_open(&store, path);
+    if (store.tiny_runs) engine_allow_runs(store.engine);
 }
 
 static void expect_all(void)
@@ -241,6 +242,35 @@ Test(full_disk, holes_and_values_of_several_pages, .timeout = 600)
     expect_writes("a clear with holes in the file");
     expect_all();
     expect_no_failure(); /* there is room, if not where LMDB wants to write */
+}
+
+Test(full_disk, deletions_free_space_although_their_keys_are_in_runs, .timeout = 600)
+{
+    enum { SIZE = 1500, STRIDE = 16 };
+    struct engine_stats before, after;
+    store.tiny_runs = true;
+    restart();
+    prng_init(&prng, 1);
+    for (unsigned number = 0; number < KEYS / 2; number++)
+        cr_assert_eq(put(number, SIZE), OK);
+    for (unsigned number = 0; number < KEYS / 2; number += STRIDE)
+        cr_assert_eq(put(number, SIZE + 1), OK);
+    harness_checkpoint(&store);
+    engine_stats(store.engine, &before);
+    cr_assert_gt(before.runs, 0);
+    fill_by_others(true);
+    for (unsigned number = KEYS / 2; put(number, VALUE_MAX) == OK; number++)
+        cr_assert_lt(number + 1, KEYS);
+    engine_stats(store.engine, &before);
+    for (unsigned number = 0; number < KEYS / 2; number++)
+        delete (number);
+    expect_writes("deletes");
+    harness_checkpoint(&store);
+    compact();
+    engine_stats(store.engine, &after);
+    cr_assert_lt(after.kv.used_bytes, before.kv.used_bytes - (uint64_t)KEYS / 2 * SIZE / 10 * 9);
+    restart();
+    expect_all();
 }
 
 Test(full_disk, it_is_full_while_large_writes_are_refused, .timeout = 60)
