@@ -16,9 +16,11 @@ sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), folder)
 from disks import LoopFileSystem, can_cut_power  # noqa: E402
 from ledger import Load  # noqa: E402
 from lib import Node, check, in_time, labels, main, skip, take_seed  # noqa: E402
+from storage.runs import ARGS, crash_in_a_merge, stop_and_verify, with_runs  # noqa: E402
 
 TEST_LABELS = ["spread"]
 
+EXIT_DAMAGE = 3
 CUTS = int(os.environ.get("CUTS") or (60 if os.environ.get("DURAMEN_LONG") else 12))
 
 
@@ -46,6 +48,24 @@ def test_power_cuts_lose_nothing():
     in_time(load.acknowledged > CUTS * 10, "too little load", load.acknowledged)
     print("%d cuts, %d commands acknowledged, %d more survived"
           % (CUTS, load.acknowledged, load.survived - load.acknowledged), flush=True)
+
+
+@labels("disk", "long")
+def test_power_cuts_during_merges_lose_nothing():
+    with LoopFileSystem(700) as disk:
+        disk.mount()
+        with Node(data=os.path.join(disk.mountpoint, "data"), args=[*ARGS, "--log-bytes", "320MiB"]) as node:
+            keys = with_runs(node.client())
+            for _ in range(CUTS // 3):
+                keys.delete(node.client(), 1000)
+                node.expected_codes.add(EXIT_DAMAGE)  # a checkpoint may be the first to find the disk gone
+                crash_in_a_merge(node, keys, lambda: (disk.cut(node), node.kill9()))
+                disk.unmount()
+                disk.mount()
+                node.start()
+                keys.compare(node.client())
+            stop_and_verify(node)
+        disk.unmount()
 
 
 if not can_cut_power():

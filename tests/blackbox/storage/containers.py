@@ -188,4 +188,5 @@ def test_clients_of_all_nodes() -> None:
     run_load(3, int(number("CLIENTS", 150)))
 
 
-main()
+if __name__ == "__main__":
+    main()
