@@ -28,6 +28,7 @@ struct sim_counts {
     uint64_t commits, crashes, recoveries, torn, io_errors, full, damage, checkpoints, reads,
         transactions;
     uint64_t clears, expired, clock_jumps, map_errors;
+    uint64_t merged, guessed; /* entries of sorted runs; checks of a store whose counts had guesses */
 };
 
 struct sim_result {

@@ -105,7 +105,7 @@ static void check_count(struct sim_client *client, struct node *node, int bucket
         least += live(node, value) ? 1 : 0;
         most += value->present ? 1 : 0;
     }
-    if (!node_counted_keys(node, client->buckets[bucket])) return;
+    if (client->skips_counts || !node_counted_keys(node, client->buckets[bucket])) return;
     uint64_t count = node_count(node, NODE_COMMITTED, 0, client->buckets[bucket]);
     if (count < least || count > most)
         sim_violation(client, "count of bucket %d is %llu, not within %llu..%llu", bucket,

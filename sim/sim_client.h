@@ -17,6 +17,7 @@ struct sim_client {
     bool damage_expected; /* stored bytes were damaged on purpose: ERR_CORRUPT is an answer */
     uint64_t proposed; /* number of the newest transaction */
     uint64_t hash; /* of everything that happened */
+    bool skips_counts; /* checkpoints guess the numbers of keys only while nobody asks */
     bool violated;
     char *detail;
     size_t detail_size;

@@ -222,6 +222,9 @@ static void fill_disk(struct world *world, uint64_t until)
 static void restart(struct world *world, bool power)
 {
     struct prng *prng = &world->prng;
+    struct engine_stats stats;
+    engine_stats(node_engine(world->node), &stats);
+    world->result->counts.merged += stats.merged;
     world->result->counts.crashes++;
     if (power && !sim_disk_is_cut(world->disk)) sim_disk_cut(world->disk);
     slow_backup_end(&world->backup);
@@ -300,8 +303,10 @@ static void inject(struct world *world)
 /* One turn of the node's loop. False: the node is gone and was not brought back. */
 static bool turn(struct world *world, bool chaos)
 {
+    enum { STRETCH = 400 };
     struct prng *prng = &world->prng;
     world->step++;
+    world->client.skips_counts = (world->io.seed / 8 + world->step / STRETCH) % 4 < 2;
     sim_clock_advance(&world->clock, 1000 + prng_below(prng, 2000000));
     sim_disk_run_until(world->disk, world->io.clock.monotonic_ns(world->io.clock.ctx));
     node_turn_begin(world->node);
@@ -393,6 +398,7 @@ static void stop_and_start(struct world *world)
     struct engine_stats stats;
     engine_stats(node_engine(world->node), &stats);
     world->result->counts.checkpoints = stats.checkpoints;
+    world->result->counts.merged += stats.merged;
     world->result->counts.expired = node_expired_count(world->node);
     slow_backup_end(&world->backup);
     node_close(world->node, true);

@@ -81,6 +81,7 @@ void sim_verify_store(struct sim_client *client, struct engine *engine, uint32_t
         .found = on_finding};
     if (client->damage_expected || ops->read_begin(check.kv, &check.read) != OK) return;
     (void)!kv_check(&check);
+    client->counts->guessed += run_set_totals(runs_of(check.read)).is_guessed;
     ops->read_end(check.read);
     for (uint16_t range = 0; range <= (uint16_t)ranges; range++) {
         const char *problem = sim_audit_runs(engine, range);

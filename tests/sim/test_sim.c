@@ -86,6 +86,8 @@ int main(int argc, char **argv)
     failures += must_have_fired("store errors", total.map_errors);
     failures += must_have_fired("damaged reads", total.damage);
     failures += must_have_fired("checkpoints", total.checkpoints);
+    failures += must_have_fired("merged entries", total.merged);
+    failures += must_have_fired("guessed counts", total.guessed);
     failures += must_have_fired("expired keys", total.expired);
     failures += must_have_fired("clears", total.clears);
     failures += must_have_fired("clock jumps", total.clock_jumps);
