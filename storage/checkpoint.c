@@ -21,7 +21,6 @@ enum {
     THROTTLED_DIVISOR = 8,
     PAUSE_FACTOR = 3,
     PAUSE_MS_MAX = 200,
-    MERGE_WORK = 2, /* to merge an entry takes so many times as long as to write it to a run */
 };
 
 static bool work(void *ctx);
@@ -176,7 +175,7 @@ static uint64_t total_work(const struct checkpoint *checkpoint)
 {
     return memtable_count(checkpoint->job.memtable) + checkpoint->job.expiring -
         checkpoint->position.listed + clearing_work(&checkpoint->clearing, NULL) +
-        MERGE_WORK * checkpoint->upkeep.owed;
+        checkpoint->upkeep.owed;
 }
 
 void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job *job)
@@ -239,11 +238,14 @@ double checkpoint_stored_share(const struct checkpoint *checkpoint)
 
 double checkpoint_remaining_ns(const struct checkpoint *checkpoint)
 {
-    const double least = 0.01;
+    const double least = 0.01, prior = 0.05; /* the last checkpoint counts as this share of the running one */
+    double last_ns = (double)atomic_load(&checkpoint->last_ns);
     double done = checkpoint_progress(checkpoint);
     /* The thread may advance started_ns at any time. Reading it before the clock keeps the difference positive. */
     uint64_t started_ns = atomic_load(&checkpoint->started_ns);
-    return (double)(now_ns(checkpoint) - started_ns) * (1 - done) / (done > least ? done : least);
+    double spent_ns = (double)(now_ns(checkpoint) - started_ns);
+    if (last_ns > spent_ns) return (1 - done) * (spent_ns + prior * last_ns) / (done + prior);
+    return spent_ns * (1 - done) / (done > least ? done : least);
 }
 
 /* where a step got to; becomes the checkpoint's position once its transaction is committed */
@@ -440,7 +442,7 @@ static void step_publish(struct checkpoint *checkpoint, const struct step *step)
     uint64_t now = now_ns(checkpoint);
     const struct upkeep *upkeep = &checkpoint->upkeep;
     uint64_t merged = checkpoint->entries + clearing_work(&checkpoint->clearing, &step->at.cleared) +
-        MERGE_WORK * (upkeep->paid < upkeep->owed ? upkeep->paid : upkeep->owed);
+        (upkeep->paid < upkeep->owed ? upkeep->paid : upkeep->owed);
     if (journal->sorted.count > 0 && step->at.range == checkpoint->config.table->ranges) {
         merged += (checkpoint->job.expiring - step->at.listed) * journal->pending.applied /
             journal->sorted.count;
