@@ -34,9 +34,8 @@ const uint8_t *sim_block_admit(
     struct kv_read *read, struct bytes part, enum kv_page_kind kind, const struct kv_gate *gate)
 {
     (void)read;
-    struct kv_page page = {.kind = kind,
-        .extent = {hash64(0, part) * KV_PAGE_SIZE, KV_PAGE_SIZE},
-        .at = part.at};
+    struct kv_page page = {
+        .kind = kind, .extent = {hash64(0, part) * KV_PAGE_SIZE, KV_PAGE_SIZE}, .at = part.at};
     return gate->admit(gate->ctx, &page);
 }
 

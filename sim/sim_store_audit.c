@@ -142,8 +142,8 @@ static bool is_listed(struct kv_read *read, uint16_t range, struct bytes key, in
     return false;
 }
 
-static const char *audit_key(
-    const struct kv_ops *ops, struct kv_read *read, uint16_t range, struct bytes key, const struct value *value)
+static const char *audit_key(const struct kv_ops *ops, struct kv_read *read, uint16_t range,
+    struct bytes key, const struct value *value)
 {
     struct run_source source = runs_source(read);
     struct bytes stored, owner = owner_of(key, value);
@@ -151,7 +151,8 @@ static const char *audit_key(
     bool is_in_run = run_set_get(runs_of(read), &source, range, key, UINT64_MAX, &stored) == OK;
     if (ops->get(read, range, key, &found) != OK || found.version != value->version)
         return "a walk and a lookup differ";
-    if (value->expires_ms > 0 && (is_in_run || value->is_unindexed) && !is_listed(read, range, key, value->expires_ms))
+    if (value->expires_ms > 0 && (is_in_run || value->is_unindexed) &&
+        !is_listed(read, range, key, value->expires_ms))
         return "a key's expiry is in no list";
     if (is_in_run && owner.at != NULL && ops->has_marker(read, range, key, owner) != OK)
         return "a large value in a run seems to have no marker";
@@ -171,8 +172,8 @@ const char *sim_audit_runs(struct engine *engine, uint16_t range)
     if (err == OK) err = ops->counts(read, range, kv_add_count, &counted);
     if (err == OK) err = ops->cursor_open(read, range, &cursor);
     ASSERT(err == OK);
-    for (err = ops->cursor_seek(cursor, bytes_of(NULL, 0), &key, &value); err == OK && problem == NULL;
-        err = ops->cursor_next(cursor, &key, &value)) {
+    for (err = ops->cursor_seek(cursor, bytes_of(NULL, 0), &key, &value);
+        err == OK && problem == NULL; err = ops->cursor_next(cursor, &key, &value)) {
         problem = audit_key(ops, read, range, key, &value);
         keys++;
     }

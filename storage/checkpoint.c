@@ -139,7 +139,8 @@ enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_
 {
     *checkpoint = (struct checkpoint){.config = *config,
         .clearing = {.kv = config->kv, .table = config->table, .journal = config->journal},
-        .upkeep = {.runs = config->runs, .limits = config->limits, .ahead = {.runs = config->runs, .background = config->background}},
+        .upkeep = {.runs = config->runs, .limits = config->limits,
+            .ahead = {.runs = config->runs, .background = config->background}},
         .preparer = {.ops = config->ops, .kv = config->kv, .background = config->background},
         .output = {.tree = config->runs->tree, .page_size = config->limits->page_size}};
     ASSERT(config->chunk_puts > 0);
@@ -488,7 +489,8 @@ static void step_learn(struct checkpoint *checkpoint, enum err err)
 static enum err step_run(struct checkpoint *checkpoint)
 {
     const struct kv_ops *ops = checkpoint->config.ops;
-    struct step step = {.at = checkpoint->position, .weight_max = step_weight(checkpoint), .began_ns = now_ns(checkpoint)};
+    struct step step = {.at = checkpoint->position, .weight_max = step_weight(checkpoint),
+        .began_ns = now_ns(checkpoint)};
     enum err err = step_prepare(checkpoint, &step);
     /* also after an error: if that is damage, only a write reports it to the owner */
     enum err begun = ops->write_begin(checkpoint->config.kv, &step.write);

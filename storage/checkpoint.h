@@ -16,13 +16,13 @@
 
 /* Brings one sealed memtable into the bottom store.
  *
- * It removes the flushed buckets (clearing.h), merges runs (runs/upkeep.h), and then writes each entry to a run or to the
- * tree (runs/routing.h). The work is a sequence of steps, each one fully synced transaction of at most `chunk_puts` pages
- * for keys that are neighbours: the cost of LMDB is pages, so a big sorted batch in small
- * contiguous transactions is fastest, and keeps the file small and the log's disk free in between.
- * A range's meta is written in the transaction that completes the range; the last one has the metas of ranges
- * without entries, and the store's applied LSN. A step that fails is repeated, and is smaller if there was no room;
- * nothing is lost meanwhile, since log and memtable still have everything.
+ * It removes the flushed buckets (clearing.h), merges runs (runs/upkeep.h), and then writes each entry to a run or to
+ * the tree (runs/routing.h). The work is a sequence of steps, each one fully synced transaction of at most `chunk_puts`
+ * pages for keys that are neighbours: the cost of LMDB is pages, so a big sorted batch in small contiguous transactions
+ * is fastest, and keeps the file small and the log's disk free in between. A range's meta is written in the transaction
+ * that completes the range; the last one has the metas of ranges without entries, and the store's applied LSN. A step
+ * that fails is repeated, and is smaller if there was no room; nothing is lost meanwhile, since log and memtable still
+ * have everything.
  *
  * Steps are done by the checkpoint's own thread or, without one, by the caller of checkpoint_step(). Unless said
  * otherwise, calls belong to the owner's thread. */

@@ -339,7 +339,8 @@ struct value compression_pack(
     size_t size = value->bytes.size, before = buffer_view(out).size;
     stored.is_compressed = false;
     /* a node cannot start without range 0, so that range depends on no dictionary */
-    if (!compression->is_enabled || range == 0 || size < PLAIN_MIN || size > PLAIN_MAX) return stored;
+    if (!compression->is_enabled || range == 0 || size < PLAIN_MIN || size > PLAIN_MAX)
+        return stored;
     pthread_mutex_lock(&compression->lock);
     take_sample(compression, value->bytes);
     stored.is_compressed = append_packed(compression, value->bytes, out);

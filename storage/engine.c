@@ -329,7 +329,8 @@ static void maintain(struct engine *engine)
         engine_publish(engine);
         if (!engine->active.used) engine_reserve_anew(engine); /* the reserve may shrink */
     }
-    if (engine->sealed.memtable != NULL && engine->run_totals.generation > 0) engine_hurry_upkeep(engine, active_is_due(engine));
+    if (engine->sealed.memtable != NULL && engine->run_totals.generation > 0)
+        engine_hurry_upkeep(engine, active_is_due(engine));
     if (engine->sealed.memtable == NULL && (active_is_due(engine) || engine_upkeep_is_due(engine))) {
         enum err err = engine_seal(engine);
         if (err != OK)

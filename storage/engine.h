@@ -257,8 +257,9 @@ struct engine_keys {
      * which each() sets it to true are. */
     bool *is_listed;
 };
-/* As engine_scan() and engine_cursor_open(), for a caller that stops at the first key beyond the bucket of `from`. `keys`
- * may be NULL. each() also gets some of many deleted keys, with the value NULL, so that it can end a long walk. */
+/* As engine_scan() and engine_cursor_open(), for a caller that stops at the first key beyond the bucket of `from`.
+ * `keys` may be NULL. each() also gets some of many deleted keys, with the value NULL, so that it can end a long
+ * walk. */
 enum err engine_scan_keys(struct engine *engine, uint16_t range, struct bytes from, bool after,
     const struct engine_keys *keys,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;

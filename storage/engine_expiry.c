@@ -44,7 +44,8 @@ static void expired_in_memory(struct expired_walk *walk, struct expiry_heap *hea
         struct bytes key = bytes_of(entry.key, entry.key_size);
         struct value value;
         walk->visits--;
-        if (engine_find_in_memory(walk->engine, entry.range, key, &value) != MEMTABLE_VALUE) continue;
+        if (engine_find_in_memory(walk->engine, entry.range, key, &value) != MEMTABLE_VALUE)
+            continue;
         if (value.expires_ms == 0 || value.expires_ms > walk->until) continue;
         expiry_heap_put_back(heap, &entry, walk->until + EXPIRED_AGAIN_MS);
         hand_out_expired(walk, entry.range, key);
@@ -72,9 +73,10 @@ static bool is_expiry_of(
     struct engine *engine = walk->engine;
     const struct kv_ops *ops = engine->config.kv;
     struct value value = {0};
-    if (stored_plain(load_u16_be(key.at)) >= NODE_BUCKETS_DUE)
+    if (stored_plain(load_u16_be(key.at)) >= NODE_BUCKETS_DUE) {
         return ops->has(engine->read, range, key, &value.expires_ms) == OK &&
             value.expires_ms == expires_ms;
+    }
     engine->decompressor->unpacks = UNPACK_NONE;
     enum err err = ops->get(engine->read, range, key, &value);
     engine->decompressor->unpacks = UNPACK_ALL;
@@ -105,7 +107,8 @@ static enum due_result visit_due(void *ctx, struct kv_expiry entry, uint64_t own
     bool is_due_in_memory = found == MEMTABLE_VALUE && owner != 0 && value.expires_ms == entry.ms;
     if (found != MEMTABLE_MISS && !is_due_in_memory) return DUE_STALE;
     if (found == MEMTABLE_MISS) {
-        if (entry.ms < walk->until - EXPIRED_AGAIN_MS && runs_may_have(engine->read, entry.range, entry.key, owner))
+        if (entry.ms < walk->until - EXPIRED_AGAIN_MS &&
+            runs_may_have(engine->read, entry.range, entry.key, owner))
             return DUE_SKIPPED;
         uint64_t read = engine_prefetch_walk(engine, entry.range, entry.key, 1);
         if (read != 0 && engine->expiry_read == 0) walk->visits = READS_AHEAD;
@@ -124,7 +127,8 @@ static bool expired_in_index(void *ctx, uint16_t range, struct bytes key, int64_
     struct engine *engine = walk->engine;
     struct kv_expiry entry = {expires_ms, range, key};
     bool has_waited = engine->expiry_read != 0;
-    bool is_sound = range <= engine->config.ranges && key.size >= 2; /* the index has no checksums */
+    bool is_sound =
+        range <= engine->config.ranges && key.size >= 2; /* the index has no checksums */
     if (walk->visits > 0 && (!is_sound || !leads(engine, range))) {
         walk->visits--;
         if (is_sound) plan_restart(engine);
@@ -176,7 +180,8 @@ bool engine_store_expires(struct engine *engine, int64_t until_ms)
 {
     bool expires = false;
     return engine_reading(engine) != OK || lists_are_due(engine, until_ms) ||
-        engine->config.kv->expired(engine->read, engine->expiry, until_ms, note_expiring, &expires) != OK ||
+        engine->config.kv->expired(
+            engine->read, engine->expiry, until_ms, note_expiring, &expires) != OK ||
         expires;
 }
 
@@ -215,8 +220,9 @@ bool engine_expired(struct engine *engine, int64_t until, uint32_t limit,
     engine->expiry = (struct kv_expiry){.ms = until + 1};
     enum err err = engine->config.kv->expired(engine->read, from, until, expired_in_index, &walk);
     /* the store itself says once that pages are unreadable */
-    if (err != OK && err != ERR_UNREADABLE)
+    if (err != OK && err != ERR_UNREADABLE) {
         log_warn("cannot read the expiry index; stop the node and run `duramen verify`", "error=%s",
             err_name(err));
+    }
     return (err == OK && engine->expiry.ms <= until) || expired_in_lists(&walk);
 }

@@ -64,7 +64,8 @@ static bool wants_counts(const struct engine *engine)
 
 static bool is_guessed(const struct engine *engine, uint16_t bucket)
 {
-    return bucket < NODE_BUCKETS_MAX ? engine->guessed_buckets[bucket] : engine->run_totals.is_guessed;
+    return bucket < NODE_BUCKETS_MAX ? engine->guessed_buckets[bucket]
+                                     : engine->run_totals.is_guessed;
 }
 
 /* Buckets are recounted one at a time. */
@@ -89,15 +90,18 @@ static void load_stacks(struct engine *engine)
     tally_deinit(&engine->wrong_guesses);
     tally_init(&engine->wrong_guesses, engine->config.ranges + 1);
     engine->keys_below_runs = 0;
-    memset(engine->guessed_buckets, set == NULL && engine->run_totals.is_guessed, sizeof engine->guessed_buckets);
+    memset(engine->guessed_buckets, set == NULL && engine->run_totals.is_guessed,
+        sizeof engine->guessed_buckets);
     for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
         const struct run_stack *stack = &set->stacks.at[i];
         int64_t in_tree = tally_get(&engine->stored, stack->range, stack->bucket) - stack->keys;
         engine->keys_below_runs += in_tree > 0 ? (uint64_t)in_tree : 0;
         engine->guessed_buckets[stored_decode(stack->bucket).owner] |= run_stack_is_guessed(stack);
-        int64_t *wrong = stack->samples > 0 ? tally_bucket(&engine->wrong_guesses, stack->bucket) : NULL;
+        int64_t *wrong =
+            stack->samples > 0 ? tally_bucket(&engine->wrong_guesses, stack->bucket) : NULL;
         uint64_t guesses = run_array_entries(&stack->runs, stack->counted, stack->guessed);
-        if (wrong != NULL) wrong[stack->range] = (int64_t)(guesses * stack->samples_old / stack->samples);
+        if (wrong != NULL)
+            wrong[stack->range] = (int64_t)(guesses * stack->samples_old / stack->samples);
     }
 }
 
@@ -106,12 +110,14 @@ void engine_load_runs(struct engine *engine)
     ASSERT(engine->sealed.memtable == NULL);
     engine->run_totals = runs_totals(engine->runs);
     for (uint32_t range = 0; range <= engine->config.ranges; range++) {
-        if (!engine->installing[range] || engine->wal == NULL) engine_load_counts(engine, (uint16_t)range);
+        if (!engine->installing[range] || engine->wal == NULL)
+            engine_load_counts(engine, (uint16_t)range);
     }
     load_stacks(engine);
     engine_read_done(engine);
     /* the indexes take their memory from the memtables */
-    uint64_t most = engine_seal_bytes_of(engine->config.memory), taken = engine->run_totals.index_bytes / 2;
+    uint64_t most = engine_seal_bytes_of(engine->config.memory),
+             taken = engine->run_totals.index_bytes / 2;
     engine->seal_bytes = most - (taken < most / 2 ? taken : most / 2);
 }
 
@@ -122,7 +128,8 @@ void engine_runs_published(struct engine *engine)
     if (checkpoint->preparer.routing.has_chosen) engine->runs_chosen_ns = now_ns;
     engine->upkeep_due_ns = steps == engine->upkeep_steps ? now_ns + FUTILE_MS * MILLISECOND : 0;
     engine->upkeep_steps = steps;
-    if (runs_totals(engine->runs).generation != engine->run_totals.generation) engine_load_runs(engine);
+    if (runs_totals(engine->runs).generation != engine->run_totals.generation)
+        engine_load_runs(engine);
 }
 
 /* ---- checkpoints ---- */
@@ -145,14 +152,16 @@ static bool must_drain(const struct engine *engine)
 
 static bool is_idle(const struct engine *engine)
 {
-    return engine_now_ns(engine) - engine->runs_chosen_ns >= engine->run_limits.idle_ms * MILLISECOND;
+    return engine_now_ns(engine) - engine->runs_chosen_ns >=
+        engine->run_limits.idle_ms * MILLISECOND;
 }
 
 bool engine_upkeep_is_due(const struct engine *engine)
 {
     if (!engine_has_runs(engine)) return false;
     bool counts = awaits_recount(engine);
-    if (engine_now_ns(engine) < engine->upkeep_due_ns && !(counts && !is_short_of_room(engine))) return false;
+    if (engine_now_ns(engine) < engine->upkeep_due_ns && !(counts && !is_short_of_room(engine)))
+        return false;
     /* without writes there are no other checkpoints */
     return counts || must_drain(engine) ||
         (!engine->active.used && (is_idle(engine) || atomic_load(&engine->runs->has_garbage)));
@@ -167,7 +176,8 @@ void engine_plan_runs(struct engine *engine, struct checkpoint_job *job)
     job->routing = (struct routing){.limits = &engine->run_limits,
         .may_choose = may_choose && stats.used_bytes >= engine->run_limits.store_min,
         .data_ranges = engine->config.ranges - engine->config.local};
-    job->orders = (struct upkeep_orders){.entries = job->routing.may_choose ? memtable_count(job->memtable) : 0,
+    job->orders = (struct upkeep_orders){
+        .entries = job->routing.may_choose ? memtable_count(job->memtable) : 0,
         .now_ms = engine->expired_until,
         .drains = must_drain(engine) || is_short_of_room(engine) || is_idle(engine),
         .counts = awaits_recount(engine),

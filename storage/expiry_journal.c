@@ -136,7 +136,8 @@ static struct bytes read_page(struct expiry_journal *journal, struct kv_read *re
     return bytes_of(NULL, 0);
 }
 
-/* Changes with the same time were appended in order of range and key, as the index has them; those of merges nearly so. */
+/* Changes with the same time were appended in order of range and key, as the index has them; those of merges nearly
+ * so. */
 static int by_index_order(const void *a, const void *b)
 {
     const struct journal_place *one = a, *other = b;

@@ -16,7 +16,8 @@
  * searched for as well: all keys between them are found on
  * the same way. A new leaf is recognised by the page that the borrowed key is in.
  *
- * A range with runs is walked twice: its tree alone for the sum and the counts, and then with the runs for the values. */
+ * A range with runs is walked twice: its tree alone for the sum and the counts, and then with the runs for the
+ * values. */
 
 enum {
     PROGRESS_STEP = 4096,

@@ -29,8 +29,7 @@ int lmdb_count_get(
     return MDB_SUCCESS;
 }
 
-enum err lmdb_count(
-    struct kv_read *read, uint16_t range, uint16_t bucket, uint64_t *count_out)
+enum err lmdb_count(struct kv_read *read, uint16_t range, uint16_t bucket, uint64_t *count_out)
 {
     ASSERT(read->active);
     int code = lmdb_count_get(read->txn, read->kv, range, &bucket, count_out);

@@ -1,9 +1,9 @@
 #define _GNU_SOURCE
 #include "storage/kv_lmdb_internal.h"
 
-/* Full leaves. LMDB splits a leaf in the middle, unless the new key is its last. So keys that arrive in order would leave leaves
- * half empty whenever some other key follows them, such as one of another bucket. So a write transaction takes
- * the following entries out, and puts them back as the new keys pass them. */
+/* Full leaves. LMDB splits a leaf in the middle, unless the new key is its last. So keys that arrive in order would
+ * leave leaves half empty whenever some other key follows them, such as one of another bucket. So a write transaction
+ * takes the following entries out, and puts them back as the new keys pass them. */
 
 enum { LIFT_AFTER = 8, LIFTED_FRONT = 6 };
 
@@ -42,8 +42,10 @@ static int lift(struct kv_write *write, uint16_t range, int code, MDB_val key, M
     for (; code == MDB_SUCCESS && is_below(key, high);
         code = lmdb_move_on(state->cursor, &key, &stored)) {
         size_t size = LIFTED_FRONT + key.mv_size + stored.mv_size;
-        uint8_t *at = buffer_view(entries).size + size <= most ? buffer_reserve(entries, size) : NULL;
-        if (at == NULL || lmdb_look_before(write, range, &tree, bytes_of_val(key), true) != MDB_SUCCESS)
+        uint8_t *at =
+            buffer_view(entries).size + size <= most ? buffer_reserve(entries, size) : NULL;
+        if (at == NULL ||
+            lmdb_look_before(write, range, &tree, bytes_of_val(key), true) != MDB_SUCCESS)
             break;
         store_u16(at, (uint16_t)key.mv_size);
         store_u32(at + 2, (uint32_t)stored.mv_size);

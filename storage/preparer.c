@@ -53,7 +53,8 @@ static bool has_entries(const struct preparer *self, struct memtable_cursor *cur
     return true;
 }
 
-static enum run_knowledge knowledge_of(const struct preparer *self, const struct memtable_entry *entry)
+static enum run_knowledge knowledge_of(
+    const struct preparer *self, const struct memtable_entry *entry)
 {
     if (atomic_load_explicit(&self->looks_up, memory_order_relaxed) || memtable_is_settled(entry))
         return RUN_KNOWS;
@@ -83,8 +84,10 @@ static enum err route_entries(struct preparer *self, struct kv_read *read, uint6
             run_bytes %= unit;
         }
         if (prepared->reads) {
-            if (!ARRAY_ROOM(&self->reads, 1) || !ARRAY_ROOM(&self->read_ranges, 1)) return ERR_NOMEM;
-            self->reads.at[self->reads.count++] = (struct kv_ahead){entry.key, entry.tombstone && !prepared->takes_run};
+            if (!ARRAY_ROOM(&self->reads, 1) || !ARRAY_ROOM(&self->read_ranges, 1))
+                return ERR_NOMEM;
+            self->reads.at[self->reads.count++] =
+                (struct kv_ahead){entry.key, entry.tombstone && !prepared->takes_run};
             self->read_ranges.at[self->read_ranges.count++] = entry.range;
         }
         weight += prepared->weight;
@@ -108,8 +111,8 @@ static void read_pages(const struct preparer *self, struct kv_read *read, bool w
 }
 
 /* A run has whole values, so a renewal gets the stored bytes. */
-static enum err copy_renewed(struct preparer *self, struct kv_read *read, const struct memtable_entry *entry,
-    struct prepared_entry *prepared)
+static enum err copy_renewed(struct preparer *self, struct kv_read *read,
+    const struct memtable_entry *entry, struct prepared_entry *prepared)
 {
     struct value old;
     self->ops->decompressor(read)->unpacks = UNPACK_AS_STORED;
@@ -118,30 +121,34 @@ static enum err copy_renewed(struct preparer *self, struct kv_read *read, const 
     prepared->is_packed = true;
     prepared->is_lost = err == ERR_NOT_FOUND || err == ERR_CORRUPT;
     if (prepared->is_lost) return OK;
-    if (err == ERR_UNREADABLE && self->ops->block_damaged != NULL) self->ops->block_damaged(self->kv, true);
+    if (err == ERR_UNREADABLE && self->ops->block_damaged != NULL)
+        self->ops->block_damaged(self->kv, true);
     TRY(err);
     prepared->is_compressed = old.is_compressed;
     return buffer_append(&self->next.packed, old.bytes.at, old.bytes.size);
 }
 
 /* Compresses the values of the next batch, which ends early if they are large. *cursor moves behind it. */
-static enum err pack_values(struct preparer *self, struct kv_read *read, struct memtable_cursor *cursor)
+static enum err pack_values(
+    struct preparer *self, struct kv_read *read, struct memtable_cursor *cursor)
 {
     struct compression *compression = self->ops->compression(self->kv);
     struct prepared_batch *batch = &self->next;
     struct memtable_entry entry;
     size_t done = 0;
-    while (done < batch->entries.count && batch->packed.size < BATCH_BYTES && has_entries(self, cursor) &&
-        memtable_cursor_get(cursor, &entry)) {
+    while (done < batch->entries.count && batch->packed.size < BATCH_BYTES &&
+        has_entries(self, cursor) && memtable_cursor_get(cursor, &entry)) {
         struct prepared_entry *prepared = &batch->entries.at[done++];
         if (!value_lacks_bytes(&entry.value)) {
             prepared->is_packed = prepared->is_compressed =
-                compression_pack(compression, entry.range, &entry.value, &batch->packed).is_compressed;
+                compression_pack(compression, entry.range, &entry.value, &batch->packed)
+                    .is_compressed;
         } else if (prepared->takes_run) {
             TRY(copy_renewed(self, read, &entry, prepared));
         }
         prepared->end = (uint32_t)batch->packed.size;
-        if (prepared->takes_run && prepared->knowledge != RUN_GUESSES && !memtable_is_settled(&entry)) {
+        if (prepared->takes_run && prepared->knowledge != RUN_GUESSES &&
+            !memtable_is_settled(&entry)) {
             bool is_old = self->ops->has(read, entry.range, entry.key, NULL) != ERR_NOT_FOUND;
             (void)memtable_settle(cursor->memtable, &entry, is_old);
         }
@@ -222,7 +229,8 @@ const struct prepared_entry *preparer_take(
     size_t begin = number == batch->first ? 0 : prepared[-1].end;
     if (!prepared->is_packed) return prepared;
     value->is_compressed = prepared->is_compressed;
-    value->bytes = prepared->is_lost ? bytes_of("", 0) : bytes_of(batch->packed.at + begin, prepared->end - begin);
+    value->bytes = prepared->is_lost ? bytes_of("", 0)
+                                     : bytes_of(batch->packed.at + begin, prepared->end - begin);
     if (prepared->is_lost) value->flags = VALUE_LOST;
     return prepared;
 }

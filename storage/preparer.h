@@ -37,7 +37,8 @@ struct preparer {
     const struct kv_ops *ops;
     struct kv *kv;
     bool background;
-    atomic_bool looks_up; /* the keys for runs, so that their counts are exact; any thread sets it */
+    atomic_bool
+        looks_up; /* the keys for runs, so that their counts are exact; any thread sets it */
     uint32_t ranges;
     struct undo_log *undo;
     struct prepared_batch current;

@@ -354,7 +354,8 @@ enum err undo_cursor_next(
     bool is_saved = cursor->heap.count > 0 &&
         (!has_stored || bytes_compare(buffer_view(&top->key), cursor->stored_key) <= 0);
     if (!is_saved && !has_stored) {
-        bool lacks_keys = cursor->is_whole && cursor->returned < log->ranges[cursor->range].keys_least;
+        bool lacks_keys =
+            cursor->is_whole && cursor->returned < log->ranges[cursor->range].keys_least;
         return lacks_keys ? ERR_UNREADABLE : ERR_NOT_FOUND;
     }
     cursor->returned++;

@@ -68,9 +68,9 @@ enum err node_page(struct node *node, uint16_t only_range, uint16_t bucket, stru
 enum err node_page_keys(struct node *node, uint16_t only_range, uint16_t bucket,
     struct bytes prefix, struct bytes after, uint64_t limit, bool *more_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
-/* Returns whether node_count() is exact in this turn for hidden buckets. If not, the count has made some progress and the loop is woken:
- * call again in the next turn. An RPC whose evaluation then returns false waits for the count with an extended
- * deadline. Until that deadline is near, it does not block the later RPCs of its origin. */
+/* Returns whether node_count() is exact in this turn for hidden buckets. If not, the count has made some progress and
+ * the loop is woken: call again in the next turn. An RPC whose evaluation then returns false waits for the count with
+ * an extended deadline. Until that deadline is near, it does not block the later RPCs of its origin. */
 bool node_counted(struct node *node);
 /* The same for a client's bucket too, or for NODE_ALL_BUCKETS. That may take long in a store with sorted runs. */
 bool node_counted_keys(struct node *node, uint16_t bucket);

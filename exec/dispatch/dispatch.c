@@ -373,7 +373,8 @@ static struct plan check_counted(const struct call *call, const struct needs *ne
     bool is_report = (own & COMMAND_READ) == 0 && (needs->flags & COMMAND_KEYSPACE) == 0;
     uint16_t bucket = (own & COMMAND_KEYSPACE) != 0 ? call->bucket : NODE_ALL_BUCKETS;
     return plan_wait_if(
-        !(is_report ? node_counted_roughly(call->node) : node_counted_keys(call->node, bucket)), RETRY_TIME);
+        !(is_report ? node_counted_roughly(call->node) : node_counted_keys(call->node, bucket)),
+        RETRY_TIME);
 }
 
 /* Checks that this node has all that it needs for its own part of a plan. */

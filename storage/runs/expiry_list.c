@@ -36,7 +36,8 @@ static int by_time(const void *a, const void *b)
     return (one->offset > other->offset) - (one->offset < other->offset);
 }
 
-static enum err write_entries(struct expiry_list *list, struct run_writer *writer, struct kv_write *write)
+static enum err write_entries(
+    struct expiry_list *list, struct run_writer *writer, struct kv_write *write)
 {
     qsort(list->entries.at, list->entries.count, sizeof *list->entries.at, by_time);
     for (size_t i = 0; i < list->entries.count; i++) {
@@ -51,8 +52,8 @@ static enum err write_entries(struct expiry_list *list, struct run_writer *write
     return run_set_add(runs_edit(write), run);
 }
 
-enum err expiry_list_write(struct expiry_list *list, const struct kv_ops *ops, struct kv_write *write,
-    uint32_t page_size, struct run_info info)
+enum err expiry_list_write(struct expiry_list *list, const struct kv_ops *ops,
+    struct kv_write *write, uint32_t page_size, struct run_info info)
 {
     if (list->entries.count == 0) return OK;
     struct run_set *set = runs_edit(write);
@@ -74,7 +75,8 @@ uint64_t expiry_lists_due(const struct run_stack *stack, int64_t now_ms)
     store_u64_be(time, (uint64_t)now_ms);
     for (size_t i = 0; i < stack->lists.count; i++) {
         const struct run *list = stack->lists.at[i];
-        due += list->info.entries * run_page_of(list, bytes_of(time, sizeof time)) / list->info.pages;
+        due +=
+            list->info.entries * run_page_of(list, bytes_of(time, sizeof time)) / list->info.pages;
     }
     return due;
 }
@@ -91,7 +93,8 @@ static bool repeats_skipped(const struct run_stack *stack, const struct list_pro
     return progress->skipped_run != 0 && progress->skipped_run <= stack->dropped;
 }
 
-static bool is_due(const struct run_stack *stack, const struct list_progress *progress, int64_t until)
+static bool is_due(
+    const struct run_stack *stack, const struct list_progress *progress, int64_t until)
 {
     return progress->next_ms <= until || (progress->retry_ms != 0 && progress->retry_ms <= until) ||
         repeats_skipped(stack, progress);
@@ -105,7 +108,8 @@ bool expiry_lists_are_due(const struct run_stack *stack, int64_t until)
     return false;
 }
 
-/* For a walk that has reached the present: one that started over earlier would find the keys that it has just removed. */
+/* For a walk that has reached the present: one that started over earlier would find the keys that it has just
+ * removed. */
 static void go_back(const struct run_stack *stack, struct list_progress *progress, int64_t until)
 {
     if (progress->retry_ms != 0 && progress->retry_ms <= until) {
@@ -143,7 +147,9 @@ static bool walk_list(const struct run_stack *stack, struct run *list, const str
     if (progress->next_ms > walk->until) go_back(stack, progress, walk->until);
     for (enum err err = run_resume(&walk->source, list, progress->next, &cursor); err != ERR_AGAIN;
         err = run_next(&walk->source, &cursor)) {
-        int64_t ms = err == OK ? (int64_t)load_u64_be(cursor.key.at) : err == ERR_NOT_FOUND ? INT64_MAX : 0;
+        int64_t ms = err == OK     ? (int64_t)load_u64_be(cursor.key.at)
+            : err == ERR_NOT_FOUND ? INT64_MAX
+                                   : 0;
         if (!waits) {
             progress->next = cursor.at;
             progress->next.page += err == ERR_UNREADABLE;
@@ -165,7 +171,8 @@ bool expiry_lists_walk(const struct run_stack *stack, const struct due_walk *wal
 {
     for (size_t i = 0; i < stack->lists.count; i++) {
         struct run *list = stack->lists.at[i];
-        if (is_due(stack, &list->progress, walk->until) && !walk_list(stack, list, walk)) return false;
+        if (is_due(stack, &list->progress, walk->until) && !walk_list(stack, list, walk))
+            return false;
     }
     return true;
 }

@@ -21,10 +21,11 @@ struct expiry_list {
 };
 
 /* Keys must rise. A value without an expiry adds nothing. */
-enum err expiry_list_add(struct expiry_list *list, struct bytes key, const struct value *value) MUST_CHECK;
+enum err expiry_list_add(
+    struct expiry_list *list, struct bytes key, const struct value *value) MUST_CHECK;
 /* Adds the list to its stack, unless it is empty, and empties it. `info` has range, bucket and owner. */
-enum err expiry_list_write(struct expiry_list *list, const struct kv_ops *ops, struct kv_write *write,
-    uint32_t page_size, struct run_info info) MUST_CHECK;
+enum err expiry_list_write(struct expiry_list *list, const struct kv_ops *ops,
+    struct kv_write *write, uint32_t page_size, struct run_info info) MUST_CHECK;
 void expiry_list_deinit(struct expiry_list *list);
 /* Returns about how many entries of a stack's lists are due. */
 uint64_t expiry_lists_due(const struct run_stack *stack, int64_t now_ms);

@@ -92,8 +92,8 @@ bool runs_may_have(const struct kv_read *read, uint16_t range, struct bytes key,
     return run_search_next(&search) != NULL;
 }
 
-enum err runs_read_value(struct kv_read *read, uint16_t range, struct bytes key, struct bytes stored,
-    struct buffer *scratch, struct value *value_out)
+enum err runs_read_value(struct kv_read *read, uint16_t range, struct bytes key,
+    struct bytes stored, struct buffer *scratch, struct value *value_out)
 {
     enum { LARGE = 32 << 10 };
     struct run_source source = runs_source(read);
@@ -102,7 +102,8 @@ enum err runs_read_value(struct kv_read *read, uint16_t range, struct bytes key,
         (void)tree->block_admit(read, stored, KV_FOR_GET, &(struct kv_gate){run_request, &source});
     TRY(run_decode(range, key, stored, value_out));
     if (!value_out->is_compressed) return OK;
-    return compression_unpack(tree->compression(source.kv), tree->decompressor(read), scratch, value_out);
+    return compression_unpack(
+        tree->compression(source.kv), tree->decompressor(read), scratch, value_out);
 }
 
 /* ERR_NOT_FOUND: the tree decides. `gate` may be NULL. */
@@ -122,7 +123,8 @@ static enum err get(struct kv_read *read, uint16_t range, struct bytes key, stru
     enum err err = find(read, range, key, NULL, KV_FOR_GET, &stored);
     if (err == ERR_NOT_FOUND) return tree_of(read)->get(read, range, key, value_out);
     TRY(err);
-    return stored.size == 0 ? ERR_NOT_FOUND : runs_read_value(read, range, key, stored, NULL, value_out);
+    return stored.size == 0 ? ERR_NOT_FOUND
+                            : runs_read_value(read, range, key, stored, NULL, value_out);
 }
 
 static enum err has(struct kv_read *read, uint16_t range, struct bytes key, int64_t *expires_ms_out)
@@ -136,7 +138,8 @@ static enum err has(struct kv_read *read, uint16_t range, struct bytes key, int6
 }
 
 /* A value gets its marker when it is merged. Until then its run's filter stands for that. */
-static enum err has_marker(struct kv_read *read, uint16_t range, struct bytes key, struct bytes owner)
+static enum err has_marker(
+    struct kv_read *read, uint16_t range, struct bytes key, struct bytes owner)
 {
     const struct run_stack *stack = run_set_stack(runs_of(read), range, load_u16_be(key.at));
     for (size_t i = 0; stack != NULL && i < stack->runs.count; i++) {
@@ -147,9 +150,11 @@ static enum err has_marker(struct kv_read *read, uint16_t range, struct bytes ke
 }
 
 /* Returns whether the search goes on in the tree. */
-static bool look_up_in_runs(struct kv_read *read, struct kv_lookup *lookup, const struct kv_gate *gate)
+static bool look_up_in_runs(
+    struct kv_read *read, struct kv_lookup *lookup, const struct kv_gate *gate)
 {
-    struct run_search search = run_search_begin(runs_of(read), lookup->range, lookup->key, 0, UINT64_MAX);
+    struct run_search search =
+        run_search_begin(runs_of(read), lookup->range, lookup->key, 0, UINT64_MAX);
     struct run_source source = runs_source(read);
     struct bytes stored;
     source.gate = gate;
@@ -158,13 +163,14 @@ static bool look_up_in_runs(struct kv_read *read, struct kv_lookup *lookup, cons
         source.kind = KV_LEAF;
         enum err err = run_get(&source, run, lookup->key, &stored);
         if (err == OK && stored.size > 0 && stored.size <= KV_PAGE_SIZE) {
-            lookup->found =
-                runs_read_value(read, lookup->range, lookup->key, stored, NULL, &lookup->value) == OK;
+            lookup->found = runs_read_value(read, lookup->range, lookup->key, stored, NULL,
+                                &lookup->value) == OK;
             return false;
         }
         /* get() may read this page, and cannot use a copy */
         source.kind = KV_FOR_GET;
-        if (gate != NULL && err != ERR_AGAIN) run_probe(&source, run, run_page_of(run, lookup->key));
+        if (gate != NULL && err != ERR_AGAIN)
+            run_probe(&source, run, run_page_of(run, lookup->key));
         if (err != ERR_NOT_FOUND) return false;
     }
     return true;
@@ -204,14 +210,16 @@ static void probe_stack(struct kv_read *read, const struct run_stack *stack, str
     source.kind = KV_FOR_GET;
     for (size_t i = 0; i < stack->runs.count; i++) {
         const struct run *run = stack->runs.at[i];
-        uint32_t page = run_page_of(run, hides && run->info.id <= set->merge.through ? position : from);
-        for (double last = page + share * run->info.pages; page <= last && page < run->info.pages; page++)
+        uint32_t page =
+            run_page_of(run, hides && run->info.id <= set->merge.through ? position : from);
+        for (double last = page + share * run->info.pages; page <= last && page < run->info.pages;
+            page++)
             run_probe(&source, run, page);
     }
 }
 
-static void probe(
-    struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count, const struct kv_gate *gate)
+static void probe(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t count,
+    const struct kv_gate *gate)
 {
     const struct run_stack *stack = tree < KV_EXPIRY_INDEX && from.size >= 2
         ? run_set_stack(runs_of(read), (uint16_t)tree, load_u16_be(from.at))
@@ -233,7 +241,8 @@ static void read_ahead(
     source.gate = &gate;
     source.kind = KV_FOR_GET;
     for (size_t i = 0; i < count; i++) {
-        struct run_search search = run_search_begin(set, (uint16_t)tree, keys[i].key, 0, UINT64_MAX);
+        struct run_search search =
+            run_search_begin(set, (uint16_t)tree, keys[i].key, 0, UINT64_MAX);
         const struct run *run = run_search_next(&search);
         if (run == NULL) rest[left++] = keys[i];
         if (run != NULL && !waits) run_probe(&source, run, run_page_of(run, keys[i].key));
@@ -357,7 +366,8 @@ static struct run_set *publish(struct runs *runs, struct run_set *set)
     runs->current = set;
     runs->next = NULL;
     runs->totals = totals;
-    atomic_store(&runs->state, set->generation << STATE_SHIFT | (set->stacks.count > 0 ? STATE_HAS_STACKS : 0));
+    atomic_store(&runs->state,
+        set->generation << STATE_SHIFT | (set->stacks.count > 0 ? STATE_HAS_STACKS : 0));
     pthread_mutex_unlock(&runs->lock);
     return before;
 }

@@ -53,8 +53,8 @@ bool runs_may_have(const struct kv_read *read, uint16_t range, struct bytes key,
 /* Returns the most by which the counts of a range may be too high. */
 uint64_t runs_guesses(const struct kv_read *read, uint16_t range);
 /* Checks and unpacks a value of a run, as kv_ops.get() does; `scratch` as in compression_unpack(). */
-enum err runs_read_value(struct kv_read *read, uint16_t range, struct bytes key, struct bytes stored,
-    struct buffer *scratch, struct value *value_out) MUST_CHECK;
+enum err runs_read_value(struct kv_read *read, uint16_t range, struct bytes key,
+    struct bytes stored, struct buffer *scratch, struct value *value_out) MUST_CHECK;
 
 /* ---- transactions ---- */
 

@@ -81,7 +81,9 @@ static enum err choose(struct cursor *cursor, struct bytes from)
     if (cursor->moves_heap) TRY(run_heap_next(&cursor->heap));
     TRY(open_stacks(cursor, from));
     const struct run_cursor *top = run_heap_top(&cursor->heap);
-    int order = top == NULL ? -1 : !has_tree_entry(cursor) ? 1 : bytes_compare(cursor->key, top->key);
+    int order = top == NULL       ? -1
+        : !has_tree_entry(cursor) ? 1
+                                  : bytes_compare(cursor->key, top->key);
     cursor->moves_tree = has_tree_entry(cursor) && order <= 0;
     cursor->moves_heap = order >= 0;
     return OK;
@@ -100,24 +102,29 @@ static enum err step(
         }
         const struct run_cursor *top = run_heap_top(&cursor->heap);
         *key_out = top->key;
-        if (top->stored.size == 0 && cursor->skim.is_for_bucket && deleted == DELETED_MAX) return ERR_AGAIN;
+        if (top->stored.size == 0 && cursor->skim.is_for_bucket && deleted == DELETED_MAX)
+            return ERR_AGAIN;
         if (top->stored.size == 0) continue;
         if (kv_value_skim(&cursor->skim, top->stored, value_out)) return OK;
-        return runs_read_value(
-            cursor->heap.source.read, cursor->range, top->key, top->stored, &cursor->plain, value_out);
+        return runs_read_value(cursor->heap.source.read, cursor->range, top->key, top->stored,
+            &cursor->plain, value_out);
     }
     return cursor->failed;
 }
 
-static enum err cursor_seek(void *ctx, struct bytes from, struct bytes *key_out, struct value *value_out)
+static enum err cursor_seek(
+    void *ctx, struct bytes from, struct bytes *key_out, struct value *value_out)
 {
     struct cursor *cursor = ctx;
-    if (cursor->set == NULL) return cursor->ops->cursor_seek(cursor->tree, from, key_out, value_out);
+    if (cursor->set == NULL)
+        return cursor->ops->cursor_seek(cursor->tree, from, key_out, value_out);
     uint8_t bucket[2] = {0};
-    if (from.size > 0) memcpy(bucket, from.at, from.size < sizeof bucket ? from.size : sizeof bucket);
+    if (from.size > 0)
+        memcpy(bucket, from.at, from.size < sizeof bucket ? from.size : sizeof bucket);
     cursor->next_stack = run_set_place(cursor->set, cursor->range, load_u16_be(bucket));
     cursor->end_stack = cursor->skim.is_for_bucket
-        ? cursor->next_stack + (run_set_stack(cursor->set, cursor->range, load_u16_be(bucket)) != NULL)
+        ? cursor->next_stack +
+            (run_set_stack(cursor->set, cursor->range, load_u16_be(bucket)) != NULL)
         : run_set_place(cursor->set, cursor->range + 1U, 0);
     cursor->heap.order.count = 0;
     cursor->has_begun = true;
@@ -146,8 +153,9 @@ static enum err cursor_check(void *ctx, size_t size)
     struct cursor *cursor = ctx;
     if (!cursor->moves_heap) return cursor->ops->cursor_check(cursor->tree, size);
     const struct run_cursor *top = run_heap_top(&cursor->heap);
-    return top->stored.size > size ? OK
-                                   : run_decode(cursor->range, top->key, top->stored, &(struct value){0});
+    return top->stored.size > size
+        ? OK
+        : run_decode(cursor->range, top->key, top->stored, &(struct value){0});
 }
 
 void runs_set_cursor_ops(struct kv_ops *ops)

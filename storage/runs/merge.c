@@ -8,7 +8,8 @@
 
 enum {
     ENTRY_BYTES = 24, /* what an entry takes in a leaf, beside key and bytes */
-    REPACK_BYTES = KV_PAGE_SIZE / 2, /* of leaves for each change: with fewer changes, many leaves stay as they are */
+    REPACK_BYTES = KV_PAGE_SIZE /
+        2, /* of leaves for each change: with fewer changes, many leaves stay as they are */
 };
 
 void merge_step_deinit(struct merge_step *step)
@@ -54,7 +55,8 @@ static enum err take_change(struct reader *reader, const struct run_cursor *top)
         .key_at = step->bytes.size, .key_size = top->key.size, .deletes = top->stored.size == 0};
     struct value *value = &change->value;
     if (!change->deletes &&
-        runs_read_value(reader->heap.source.read, step->merge.range, top->key, top->stored, NULL, value) != OK)
+        runs_read_value(
+            reader->heap.source.read, step->merge.range, top->key, top->stored, NULL, value) != OK)
         value->flags = VALUE_LOST;
     value->is_unindexed = value->expires_ms > 0;
     TRY(buffer_append(&step->bytes, top->key.at, top->key.size));
@@ -110,7 +112,8 @@ static enum err read_keys(struct reader *reader, uint64_t bytes_max)
     }
 }
 
-static void read_leaves_ahead(const struct merge_step *step, const struct run_source *source, bool waits)
+static void read_leaves_ahead(
+    const struct merge_step *step, const struct run_source *source, bool waits)
 {
     struct kv_ahead keys[KV_AHEAD_MAX];
     for (size_t done = 0, count; done < step->changes.count; done += count) {
@@ -151,15 +154,14 @@ struct run_merge merge_of(const struct run_set *set, const struct run_stack *sta
     return merge;
 }
 
-enum err merge_step_read(struct merge_step *step, struct kv_read *read, const struct run_merge *merge,
-    uint64_t bytes, int64_t now_ms)
+enum err merge_step_read(struct merge_step *step, struct kv_read *read,
+    const struct run_merge *merge, uint64_t bytes, int64_t now_ms)
 {
     const struct run_stack *stack = run_set_stack(runs_of(read), merge->range, merge->bucket);
     ASSERT(bytes > 0 && step->changes.count == 0);
     if (stack == NULL) return ERR_NOT_FOUND;
     step->merge = *merge;
-    struct reader reader = {
-        .step = step, .heap.source = runs_source(read), .now_ms = now_ms};
+    struct reader reader = {.step = step, .heap.source = runs_source(read), .now_ms = now_ms};
     const struct kv_ops *tree = reader.heap.source.ops;
     tree->decompressor(read)->unpacks = UNPACK_AS_STORED;
     enum err err = read_step(&reader, stack, bytes);
@@ -188,7 +190,8 @@ static enum err write_changes(const struct merge_step *step, const struct kv_ops
         struct bytes key = key_of(step, change);
         struct value value = change->value;
         value.bytes.at = key.at + key.size;
-        TRY(change->deletes ? tree->del(write, range, key) : tree->put_packed(write, range, key, &value));
+        TRY(change->deletes ? tree->del(write, range, key)
+                            : tree->put_packed(write, range, key, &value));
         *keys_out += !change->deletes - tree->replaced(write);
     }
     return OK;
@@ -198,11 +201,13 @@ static enum err write_changes(const struct merge_step *step, const struct kv_ops
 static enum err delete_passed(const struct merge_step *step, const struct kv_ops *tree,
     struct kv_write *write, const struct run_stack *stack, struct bytes from)
 {
-    for (size_t i = 0; i < stack->runs.count && stack->runs.at[i]->info.id <= step->merge.through; i++) {
+    for (size_t i = 0; i < stack->runs.count && stack->runs.at[i]->info.id <= step->merge.through;
+        i++) {
         const struct run *run = stack->runs.at[i];
         uint32_t block = run_block_of(run, run_page_of(run, from));
-        uint32_t end = step->ends ? run_block_of(run, run->info.pages - 1) + 1
-                                  : run_block_of(run, run_page_of(run, run_merge_position(&step->merge)));
+        uint32_t end = step->ends
+            ? run_block_of(run, run->info.pages - 1) + 1
+            : run_block_of(run, run_page_of(run, run_merge_position(&step->merge)));
         for (; block < end; block++)
             TRY(tree->block_del(write, run_block(run->info.id, block)));
     }
@@ -231,8 +236,8 @@ static void end(struct run_set *set, struct run_stack *stack)
     if (stack->runs.count == 0 && stack->lists.count == 0) run_set_remove(set, stack);
 }
 
-enum err merge_step_write(struct merge_step *step, const struct kv_ops *tree, struct kv_write *write,
-    uint32_t page_size, bool saves_space)
+enum err merge_step_write(struct merge_step *step, const struct kv_ops *tree,
+    struct kv_write *write, uint32_t page_size, bool saves_space)
 {
     struct run_set *set = runs_edit(write);
     if (set == NULL) return ERR_NOMEM;

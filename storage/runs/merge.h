@@ -28,11 +28,11 @@ struct merge_step {
 /* Returns a merge of all runs that the stack has now. */
 struct run_merge merge_of(const struct run_set *set, const struct run_stack *stack, bool walks);
 /* Reads about `bytes` bytes of entries from the position of `merge` on. The snapshot may lack the step before. */
-enum err merge_step_read(struct merge_step *step, struct kv_read *read, const struct run_merge *merge,
-    uint64_t bytes, int64_t now_ms) MUST_CHECK;
+enum err merge_step_read(struct merge_step *step, struct kv_read *read,
+    const struct run_merge *merge, uint64_t bytes, int64_t now_ms) MUST_CHECK;
 /* With `saves_space` the step repacks the leaves that it passes even if it changes few of their keys. */
-enum err merge_step_write(struct merge_step *step, const struct kv_ops *tree, struct kv_write *write,
-    uint32_t page_size, bool saves_space) MUST_CHECK;
+enum err merge_step_write(struct merge_step *step, const struct kv_ops *tree,
+    struct kv_write *write, uint32_t page_size, bool saves_space) MUST_CHECK;
 void merge_step_deinit(struct merge_step *step);
 
 #endif

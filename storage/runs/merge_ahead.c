@@ -27,12 +27,14 @@ static bool read_in_background(void *ctx)
     return true;
 }
 
-void merge_ahead_start(struct merge_ahead *ahead, const struct merge_step *current, uint64_t generation,
-    uint64_t bytes, int64_t now_ms)
+void merge_ahead_start(struct merge_ahead *ahead, const struct merge_step *current,
+    uint64_t generation, uint64_t bytes, int64_t now_ms)
 {
-    struct thread_config config = {.name = "merge-read", .step = read_in_background, .ctx = ahead, .nice = 5};
+    struct thread_config config = {
+        .name = "merge-read", .step = read_in_background, .ctx = ahead, .nice = 5};
     ASSERT(ahead->generation == 0 && !current->ends);
-    if (ahead->background && !ahead->thread.started && thread_start(&ahead->thread, config) != OK) return;
+    if (ahead->background && !ahead->thread.started && thread_start(&ahead->thread, config) != OK)
+        return;
     ahead->from = current->merge;
     ahead->generation = generation;
     ahead->bytes = bytes;
@@ -63,7 +65,8 @@ void merge_ahead_drop(struct merge_ahead *ahead)
     ahead->generation = 0;
 }
 
-bool merge_ahead_take(struct merge_ahead *ahead, const struct run_set *set, struct merge_step *step_out)
+bool merge_ahead_take(
+    struct merge_ahead *ahead, const struct run_set *set, struct merge_step *step_out)
 {
     wait_for_step(ahead);
     bool fits = ahead->generation == set->generation && set->merge.through == ahead->from.through &&

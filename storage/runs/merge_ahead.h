@@ -21,10 +21,11 @@ struct merge_ahead {
 };
 
 /* Starts to read the step after `current`, whose commit is to make this generation of the set. */
-void merge_ahead_start(struct merge_ahead *ahead, const struct merge_step *current, uint64_t generation,
-    uint64_t bytes, int64_t now_ms);
+void merge_ahead_start(struct merge_ahead *ahead, const struct merge_step *current,
+    uint64_t generation, uint64_t bytes, int64_t now_ms);
 /* Returns that step if nothing but its predecessor has changed the set. Else it drops it. */
-bool merge_ahead_take(struct merge_ahead *ahead, const struct run_set *set, struct merge_step *step_out);
+bool merge_ahead_take(
+    struct merge_ahead *ahead, const struct run_set *set, struct merge_step *step_out);
 /* Call before anything else writes to the tree. */
 void merge_ahead_drop(struct merge_ahead *ahead);
 void merge_ahead_deinit(struct merge_ahead *ahead);

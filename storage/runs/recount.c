@@ -7,7 +7,8 @@
 static bool is_old(const struct recount *recount, const struct run_source *source, struct bytes key)
 {
     struct bytes stored;
-    enum err err = run_set_get(runs_of(source->read), source, recount->range, key, recount->after, &stored);
+    enum err err =
+        run_set_get(runs_of(source->read), source, recount->range, key, recount->after, &stored);
     if (err != ERR_NOT_FOUND) return err != OK || stored.size > 0;
     return source->ops->has(source->read, recount->range, key, NULL) != ERR_NOT_FOUND;
 }
@@ -50,9 +51,10 @@ enum err recount_read(struct recount *recount, struct kv_read *read, const struc
             .guessed = stack->keys_guessed};
     }
     struct run_heap heap = {.source = runs_source(read)};
-    enum err err = recount->ends ? OK
-                                 : run_heap_seek(&heap, set, stack, recount->after, recount->through,
-                                       bytes_of(recount->position, recount->position_size));
+    enum err err = recount->ends
+        ? OK
+        : run_heap_seek(&heap, set, stack, recount->after, recount->through,
+              bytes_of(recount->position, recount->position_size));
     while (err == OK && !recount->ends && heap.passed < most)
         err = count_batch(recount, &heap, most);
     *done += heap.passed;

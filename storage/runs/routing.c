@@ -20,17 +20,20 @@ static const uint8_t *note_leaf(void *ctx, const struct kv_page *page)
 static uint64_t leaf_of(const struct run_source *source, const struct memtable_entry *entry)
 {
     uint64_t offset = 0;
-    source->ops->probe(source->read, entry->range, entry->key, 1, &(struct kv_gate){note_leaf, &offset});
+    source->ops->probe(
+        source->read, entry->range, entry->key, 1, &(struct kv_gate){note_leaf, &offset});
     return offset;
 }
 
-static bool is_scattered(const struct routing *routing, struct kv_read *read, struct memtable_cursor cursor)
+static bool is_scattered(
+    const struct routing *routing, struct kv_read *read, struct memtable_cursor cursor)
 {
     struct run_source source = runs_source(read);
     struct memtable_entry entry;
     uint64_t stride = NEIGHBOURS + memtable_range_count(cursor.memtable, routing->range) / SAMPLES;
     uint64_t count = 0, samples = 0, together = 0, leaf = 0, keys;
-    for (; memtable_cursor_get(&cursor, &entry) && load_u16_be(entry.key.at) == routing->bucket; count++) {
+    for (; memtable_cursor_get(&cursor, &entry) && load_u16_be(entry.key.at) == routing->bucket;
+        count++) {
         if (count % stride == 0) leaf = leaf_of(&source, &entry);
         if (count % stride == NEIGHBOURS - 1) {
             samples++;
@@ -43,7 +46,8 @@ static bool is_scattered(const struct routing *routing, struct kv_read *read, st
         count * KEYS_PER_ENTRY_MAX >= keys;
 }
 
-static bool prefers_run(struct routing *routing, struct kv_read *read, const struct memtable_cursor *cursor)
+static bool prefers_run(
+    struct routing *routing, struct kv_read *read, const struct memtable_cursor *cursor)
 {
     const struct run_set *set = runs_of(read);
     bool is_new = run_set_stack(set, routing->range, routing->bucket) == NULL;
@@ -56,8 +60,8 @@ static bool prefers_run(struct routing *routing, struct kv_read *read, const str
     return routing->has_chosen = true;
 }
 
-bool routing_takes_run(struct routing *routing, struct kv_read *read, const struct memtable_cursor *cursor,
-    const struct memtable_entry *entry)
+bool routing_takes_run(struct routing *routing, struct kv_read *read,
+    const struct memtable_cursor *cursor, const struct memtable_entry *entry)
 {
     if (entry->key.size < 2 || entry->key.size > RUN_KEY_MAX) return false;
     uint16_t bucket = load_u16_be(entry->key.at);

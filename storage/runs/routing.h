@@ -21,7 +21,7 @@ struct routing {
 };
 
 /* `cursor` stands on `entry`. The snapshot may be of any time since the checkpoint's merges. */
-bool routing_takes_run(struct routing *routing, struct kv_read *read, const struct memtable_cursor *cursor,
-    const struct memtable_entry *entry);
+bool routing_takes_run(struct routing *routing, struct kv_read *read,
+    const struct memtable_cursor *cursor, const struct memtable_entry *entry);
 
 #endif

@@ -182,7 +182,8 @@ uint32_t run_page_of(const struct run *run, struct bytes key)
 {
     uint32_t low = 0, high = run->info.pages;
     while (high - low > 1) {
-        uint32_t middle = low + (high - low) / 2, begin = place_of(run, middle - 1, PLACE_BOUND_END);
+        uint32_t middle = low + (high - low) / 2,
+                 begin = place_of(run, middle - 1, PLACE_BOUND_END);
         struct bytes bound =
             bytes_of(run->bounds + begin, place_of(run, middle, PLACE_BOUND_END) - begin);
         *(bytes_compare(bound, key) <= 0 ? &low : &high) = middle;
@@ -213,8 +214,10 @@ static enum err find_page(
     if (source->ops->block_get(source->read, number, &block) != OK || offset + size > block.size)
         return unreadable(source);
     *page_out = bytes_of(block.at + offset, size);
-    if (source->gate != NULL)
-        page_out->at = source->ops->block_admit(source->read, *page_out, source->kind, source->gate);
+    if (source->gate != NULL) {
+        page_out->at =
+            source->ops->block_admit(source->read, *page_out, source->kind, source->gate);
+    }
     return page_out->at != NULL ? OK : ERR_AGAIN;
 }
 
@@ -249,7 +252,8 @@ static void take_entry(struct run_cursor *cursor)
     cursor->values = bytes_skip(cursor->values, size);
 }
 
-static enum err enter_page(const struct run_source *source, struct run_cursor *cursor, uint32_t page)
+static enum err enter_page(
+    const struct run_source *source, struct run_cursor *cursor, uint32_t page)
 {
     struct bytes bytes;
     cursor->at = (struct run_position){.page = page};
@@ -308,7 +312,8 @@ enum err run_seek(const struct run_source *source, const struct run *run, struct
     struct run_cursor *cursor)
 {
     TRY(seek_in_page(source, run, from, cursor));
-    return bytes_compare(cursor->key, from) < 0 ? enter_page(source, cursor, cursor->at.page + 1) : OK;
+    return bytes_compare(cursor->key, from) < 0 ? enter_page(source, cursor, cursor->at.page + 1)
+                                                : OK;
 }
 
 enum err run_resume(const struct run_source *source, const struct run *run, struct run_position at,

@@ -34,7 +34,8 @@ struct run_info {
     uint32_t pages, bound_bytes, filter_lines;
     uint16_t range, bucket;
     bool is_list;
-    bool has_markers; /* some value needs a marker, so the filter has run_marker_hash() of its key */
+    bool
+        has_markers; /* some value needs a marker, so the filter has run_marker_hash() of its key */
 };
 
 /* An entry of a run: the number of its page, and its number there. */

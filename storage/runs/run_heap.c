@@ -35,7 +35,8 @@ enum err run_heap_seek(struct run_heap *heap, const struct run_set *set,
     struct bytes position = run_merge_position(&set->merge);
     bool hides = run_set_is_merging(set, stack) && bytes_compare(from, position) < 0;
     heap->order.count = 0;
-    if (!ARRAY_ROOM(&heap->cursors, stack->runs.count) || !ARRAY_ROOM(&heap->order, stack->runs.count))
+    if (!ARRAY_ROOM(&heap->cursors, stack->runs.count) ||
+        !ARRAY_ROOM(&heap->order, stack->runs.count))
         return ERR_NOMEM;
     for (size_t i = 0; i < stack->runs.count; i++) {
         const struct run *run = stack->runs.at[i];

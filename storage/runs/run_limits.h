@@ -12,7 +12,8 @@ struct run_limits {
     uint64_t index_max; /* bytes of memory for the indexes of all runs */
     uint64_t memtable_bytes;
     uint64_t idle_ms; /* without a checkpoint that wants runs; then all are merged */
-    uint64_t counts_ms; /* so long checkpoints do not guess after somebody has asked for exact counts */
+    uint64_t
+        counts_ms; /* so long checkpoints do not guess after somebody has asked for exact counts */
 };
 
 #endif

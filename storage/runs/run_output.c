@@ -4,7 +4,8 @@
 
 static struct run_writer *writer_of(struct run_output *output)
 {
-    return output->carried.now.info.id != 0 && !output->has_left_carried ? &output->carried : &output->fresh;
+    return output->carried.now.info.id != 0 && !output->has_left_carried ? &output->carried
+                                                                         : &output->fresh;
 }
 
 static enum err write_list(struct run_output *output, struct kv_write *write)
@@ -36,7 +37,8 @@ enum err run_output_finish(struct run_output *output, struct kv_write *write)
     return OK;
 }
 
-static enum err begin(struct run_output *output, struct kv_write *write, uint16_t range, uint16_t bucket)
+static enum err begin(
+    struct run_output *output, struct kv_write *write, uint16_t range, uint16_t bucket)
 {
     TRY(run_output_finish(output, write));
     struct run_set *set = runs_edit(write);
@@ -46,15 +48,18 @@ static enum err begin(struct run_output *output, struct kv_write *write, uint16_
     return OK;
 }
 
-enum err run_output_add(struct run_output *output, struct kv_write *write, const struct memtable *memtable,
-    const struct memtable_entry *entry, enum run_knowledge knowledge)
+enum err run_output_add(struct run_output *output, struct kv_write *write,
+    const struct memtable *memtable, const struct memtable_entry *entry,
+    enum run_knowledge knowledge)
 {
     const struct run_info *run = &writer_of(output)->now.info;
     uint16_t bucket = load_u16_be(entry->key.at);
-    ASSERT(entry->key.size <= RUN_KEY_MAX && (entry->tombstone || !value_lacks_bytes(&entry->value)));
+    ASSERT(
+        entry->key.size <= RUN_KEY_MAX && (entry->tombstone || !value_lacks_bytes(&entry->value)));
     if (run->id == 0 || run->range != entry->range || run->bucket != bucket)
         TRY(begin(output, write, entry->range, bucket));
-    TRY(run_writer_add(writer_of(output), write, entry->key, entry->tombstone ? NULL : &entry->value));
+    TRY(run_writer_add(
+        writer_of(output), write, entry->key, entry->tombstone ? NULL : &entry->value));
     if (!entry->tombstone) TRY(expiry_list_add(&output->list, entry->key, &entry->value));
     if (knowledge == RUN_GUESSES && !output->tally.is_guessed) {
         output->tally.is_guessed = true;

@@ -33,8 +33,9 @@ struct run_output {
 };
 
 /* Entries come in order of range and key. It settles them. */
-enum err run_output_add(struct run_output *output, struct kv_write *write, const struct memtable *memtable,
-    const struct memtable_entry *entry, enum run_knowledge knowledge) MUST_CHECK;
+enum err run_output_add(struct run_output *output, struct kv_write *write,
+    const struct memtable *memtable, const struct memtable_entry *entry,
+    enum run_knowledge knowledge) MUST_CHECK;
 /* Call after the last entry of a range. */
 enum err run_output_finish(struct run_output *output, struct kv_write *write) MUST_CHECK;
 /* Call before the commit, and run_output_outcome() after the transaction. */

@@ -240,7 +240,8 @@ static void add_totals(
 struct run_totals run_set_totals(const struct run_set *set)
 {
     if (set == NULL) return (struct run_totals){0};
-    struct run_totals totals = {.generation = set->generation, .is_merging = set->merge.through != 0};
+    struct run_totals totals = {
+        .generation = set->generation, .is_merging = set->merge.through != 0};
     for (size_t i = 0; i < set->stacks.count; i++)
         add_totals(&totals, set, &set->stacks.at[i]);
     return totals;
@@ -371,7 +372,8 @@ static enum err decode_set(struct bytes stored, struct run_set *set, uint64_t *m
     return in.failed ? ERR_CORRUPT : OK;
 }
 
-enum err run_set_generation(const struct kv_ops *ops, struct kv_read *read, uint64_t *generation_out)
+enum err run_set_generation(
+    const struct kv_ops *ops, struct kv_read *read, uint64_t *generation_out)
 {
     struct codec_reader in = {0};
     enum err err = ops->meta_get(read, META_RUNS, &in.rest);
@@ -409,7 +411,8 @@ static enum err load_set(const struct run_source *source, struct run_set *set, b
     return err == ERR_NOT_FOUND && count_members(set) == members ? OK : ERR_CORRUPT;
 }
 
-enum err run_set_load(const struct run_source *source, struct run_set **set_out, bool *has_garbage_out)
+enum err run_set_load(
+    const struct run_source *source, struct run_set **set_out, bool *has_garbage_out)
 {
     struct run_set *set = set_new();
     *has_garbage_out = false;

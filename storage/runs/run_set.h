@@ -26,9 +26,11 @@ struct run_stack {
 
     /* A checkpoint that does not look a key up guesses that it is new. So `keys` may be too high, and never too low. */
     int64_t keys; /* what the runs add to the tree's count */
-    uint64_t counted, guessed; /* runs with ids above the first and up to the second may have guesses */
+    uint64_t counted,
+        guessed; /* runs with ids above the first and up to the second may have guesses */
     int64_t keys_guessed, keys_since; /* the share of those runs in `keys`, and of the newer ones */
-    uint32_t samples, samples_old; /* sampled entries of those runs, and the ones that a guess would count twice */
+    uint32_t samples,
+        samples_old; /* sampled entries of those runs, and the ones that a guess would count twice */
 
     uint64_t listed_due; /* keys that had expired when the last merge listed them; not stored */
 };

@@ -9,9 +9,11 @@ enum {
     TREE_PER_RUNS = 3, /* the trees have so many times the entries of the runs */
     MEMTABLES_MAX = 3, /* of work in one checkpoint */
     MEMTABLE_ENTRY = 160, /* bytes that an entry has more there than in a run */
-    WALKS_FROM = 16, /* a merge with more keys of the tree for each entry looks its keys up instead */
+    WALKS_FROM =
+        16, /* a merge with more keys of the tree for each entry looks its keys up instead */
     WALKED_PER_ENTRY = 4, /* entries of the tree that are as much work as one of a run */
-    DUE_SHARE = 32, /* of the keys: lists with more due entries cost more than a walk after a restart */
+    DUE_SHARE =
+        32, /* of the keys: lists with more due entries cost more than a walk after a restart */
     KEYS_PER_LIST = 1024,
     DEEP_SHARE = 8, /* a checkpoint owes this share of a stack that is far too deep */
     PAGES_PER_WEIGHT = 4, /* a merge step has a quarter of the pages of a checkpoint's step */
@@ -50,7 +52,8 @@ static uint64_t tree_keys(const struct run_source *source, const struct run_stac
 }
 
 /* An index stays in memory until its merge ends, so merges begin at three quarters of the limit. */
-uint64_t upkeep_excess(const struct run_limits *limits, const struct run_totals *totals, uint64_t keys)
+uint64_t upkeep_excess(
+    const struct run_limits *limits, const struct run_totals *totals, uint64_t keys)
 {
     uint64_t most = keys / TREE_PER_RUNS, index_max = limits->index_max / 4 * 3;
     if (totals->index_bytes > index_max) {
@@ -68,7 +71,8 @@ static void plan(struct upkeep *upkeep, const struct run_source *source)
     for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
         const struct run_stack *stack = &set->stacks.at[i];
         keys += tree_keys(source, stack);
-        if (stack->runs.count >= upkeep->limits->depth * 3 / 2) deep += 1 + entries_of(stack) / DEEP_SHARE;
+        if (stack->runs.count >= upkeep->limits->depth * 3 / 2)
+            deep += 1 + entries_of(stack) / DEEP_SHARE;
     }
     if (totals.entries > 0) {
         /* the limits are to hold with this checkpoint's runs */
@@ -88,7 +92,8 @@ static void plan(struct upkeep *upkeep, const struct run_source *source)
 
 /* ---- which stack ---- */
 
-static bool has_stale_lists(const struct upkeep *upkeep, const struct run_stack *stack, uint64_t keys)
+static bool has_stale_lists(
+    const struct upkeep *upkeep, const struct run_stack *stack, uint64_t keys)
 {
     uint64_t of_runs = 0; /* a merge that walks leaves none of these */
     for (size_t i = 0; i < stack->lists.count; i++)
@@ -107,13 +112,17 @@ static const struct run_stack *choose_stack(
     double best_score = -1;
     if (set == NULL) return NULL;
     if (set->merge.through != 0) return run_set_stack(set, set->merge.range, set->merge.bucket);
-    for (const struct run_stack *stack = set->stacks.at; stack < set->stacks.at + set->stacks.count; stack++) {
+    for (const struct run_stack *stack = set->stacks.at; stack < set->stacks.at + set->stacks.count;
+        stack++) {
         uint64_t keys = tree_keys(source, stack), entries = entries_of(stack);
         bool is_deep = stack->runs.count >= upkeep->limits->depth;
-        bool is_empty = stack->runs.count == 0 && stack->lists.count == 0; /* a crash has cut its first run */
-        double score = is_deep ? (double)stack->runs.count : (double)entries / (double)(entries + keys + 1);
+        bool is_empty =
+            stack->runs.count == 0 && stack->lists.count == 0; /* a crash has cut its first run */
+        double score =
+            is_deep ? (double)stack->runs.count : (double)entries / (double)(entries + keys + 1);
         if (score > best_score &&
-            (is_deep || is_empty || (takes_any && entries > 0) || has_stale_lists(upkeep, stack, keys))) {
+            (is_deep || is_empty || (takes_any && entries > 0) ||
+                has_stale_lists(upkeep, stack, keys))) {
             best = stack;
             best_score = score;
         }
@@ -125,7 +134,8 @@ static const struct run_stack *first_guessed(const struct run_set *set, uint16_t
 {
     for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
         const struct run_stack *stack = &set->stacks.at[i];
-        if (run_stack_is_guessed(stack) && (bucket >= NODE_BUCKETS_MAX || stored_decode(stack->bucket).owner == bucket))
+        if (run_stack_is_guessed(stack) &&
+            (bucket >= NODE_BUCKETS_MAX || stored_decode(stack->bucket).owner == bucket))
             return stack;
     }
     return NULL;
@@ -139,7 +149,8 @@ static enum err find_garbage(struct upkeep *upkeep, const struct run_source *sou
     uint64_t number = 0, dead = 0;
     enum err err = OK;
     upkeep->garbage.count = 0;
-    while (upkeep->garbage.count < most && (err = source->ops->block_seek(source->read, &number)) == OK) {
+    while (upkeep->garbage.count < most &&
+        (err = source->ops->block_seek(source->read, &number)) == OK) {
         uint64_t id = number >> RUN_BLOCK_BITS;
         if (id != dead && run_set_has(runs_of(source->read), id)) {
             number = run_block(id + 1, 0);
@@ -155,7 +166,8 @@ static enum err find_garbage(struct upkeep *upkeep, const struct run_source *sou
         upkeep->garbage.at[upkeep->garbage.count++] = number++;
         dead = id;
     }
-    if (upkeep->garbage.count == 0 && err == ERR_NOT_FOUND) atomic_store(&upkeep->runs->has_garbage, false);
+    if (upkeep->garbage.count == 0 && err == ERR_NOT_FOUND)
+        atomic_store(&upkeep->runs->has_garbage, false);
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
@@ -168,14 +180,18 @@ static enum err read_merge(struct upkeep *upkeep, const struct run_source *sourc
         uint64_t keys = tree_keys(source, stack);
         /* only a merge that walks can fill the leaves, and so cannot need more of them than it frees */
         merge = merge_of(set, stack,
-            is_short || entries_of(stack) * WALKS_FROM >= keys || has_stale_lists(upkeep, stack, keys));
+            is_short || entries_of(stack) * WALKS_FROM >= keys ||
+                has_stale_lists(upkeep, stack, keys));
     }
-    uint64_t bytes = (merge.walks ? 1 + weight / PAGES_PER_WEIGHT : weight) * upkeep->limits->page_size;
+    uint64_t bytes =
+        (merge.walks ? 1 + weight / PAGES_PER_WEIGHT : weight) * upkeep->limits->page_size;
     upkeep->step = UPKEEP_MERGES;
     if (!merge_ahead_take(&upkeep->ahead, set, &upkeep->merge))
         TRY(merge_step_read(&upkeep->merge, source->read, &merge, bytes, upkeep->orders.now_ms));
-    if (!upkeep->merge.ends && !is_short)
-        merge_ahead_start(&upkeep->ahead, &upkeep->merge, set->generation + 1, bytes, upkeep->orders.now_ms);
+    if (!upkeep->merge.ends && !is_short) {
+        merge_ahead_start(
+            &upkeep->ahead, &upkeep->merge, set->generation + 1, bytes, upkeep->orders.now_ms);
+    }
     return OK;
 }
 
@@ -195,13 +211,15 @@ static enum err read_step(
         return read_merge(upkeep, source, stack, weight, is_short);
     upkeep->owed = upkeep->paid;
     upkeep->is_owed = false;
-    bool has_time = upkeep->spent < upkeep->budget && atomic_load(&upkeep->hurry) == UPKEEP_HAS_TIME;
+    bool has_time =
+        upkeep->spent < upkeep->budget && atomic_load(&upkeep->hurry) == UPKEEP_HAS_TIME;
     /* a recount must outrun the writers, and a full disk needs every checkpoint to free something */
     if (upkeep->orders.counts && (has_time || upkeep->spent < upkeep->budget / 2))
         stack = first_guessed(set, upkeep->orders.counted_bucket);
     if (stack != NULL && !(run_set_is_merging(set, stack) && set->merge.through > stack->counted)) {
         upkeep->step = UPKEEP_COUNTS;
-        return recount_read(&upkeep->recount, source->read, stack, weight * COUNTS_PER_WEIGHT, &upkeep->spent);
+        return recount_read(
+            &upkeep->recount, source->read, stack, weight * COUNTS_PER_WEIGHT, &upkeep->spent);
     }
     if (stack == NULL && (has_time || (upkeep->orders.drains && upkeep->spent == 0)))
         stack = choose_stack(upkeep, source, upkeep->orders.drains);
@@ -219,7 +237,8 @@ enum err upkeep_read(struct upkeep *upkeep, uint64_t weight, bool is_short)
     enum err err = read_step(upkeep, &source, weight, is_short);
     runs->ops.read_end(read);
     /* a merge cannot pass damage without letting older values return */
-    if (err == ERR_UNREADABLE && runs->tree->block_damaged != NULL) runs->tree->block_damaged(runs->kv, true);
+    if (err == ERR_UNREADABLE && runs->tree->block_damaged != NULL)
+        runs->tree->block_damaged(runs->kv, true);
     return err;
 }
 
@@ -242,7 +261,8 @@ void upkeep_outcome(struct upkeep *upkeep, bool is_committed)
         atomic_fetch_add(&upkeep->merged, merge->entries);
         upkeep->collections += upkeep->step == UPKEEP_COLLECTS;
         upkeep->paid += merge->entries;
-        if (!upkeep->is_owed) upkeep->spent += 1 + merge->entries + merge->walked / WALKED_PER_ENTRY;
+        if (!upkeep->is_owed)
+            upkeep->spent += 1 + merge->entries + merge->walked / WALKED_PER_ENTRY;
         if (merge->ends) atomic_store(&upkeep->runs->has_garbage, true);
     }
     if (upkeep->step != UPKEEP_MERGES || !is_committed) merge_ahead_drop(&upkeep->ahead);

@@ -53,6 +53,7 @@ enum err upkeep_write(struct upkeep *upkeep, struct kv_write *write, bool is_sho
 void upkeep_outcome(struct upkeep *upkeep, bool is_committed);
 
 /* Returns the entries of runs that are beyond the limits. `keys` is the size of the trees below them. */
-uint64_t upkeep_excess(const struct run_limits *limits, const struct run_totals *totals, uint64_t keys);
+uint64_t upkeep_excess(
+    const struct run_limits *limits, const struct run_totals *totals, uint64_t keys);
 
 #endif
