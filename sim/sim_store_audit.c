@@ -5,8 +5,8 @@
 #include "cluster/node/chore.h"
 #include "sim/sim_kv.h"
 #include "storage/kv_check.h"
+#include "storage/kv_runs.h"
 #include "storage/marking.h"
-#include "storage/runs/kv_runs.h"
 
 static uint64_t digest_of(struct bytes key, const struct value *value)
 {

@@ -142,7 +142,7 @@ enum err checkpoint_init(struct checkpoint *checkpoint, const struct checkpoint_
         .upkeep = {.runs = config->runs, .limits = config->limits,
             .ahead = {.runs = config->runs, .background = config->background}},
         .preparer = {.ops = config->ops, .kv = config->kv, .background = config->background},
-        .output = {.tree = config->runs->tree, .page_size = config->limits->page_size}};
+        .output = {.tree = config->runs->tree, .page_bytes = config->limits->page_bytes}};
     ASSERT(config->chunk_puts > 0);
     checkpoint->room_ahead = ROOM_AHEAD;
     if (config->starts_small && config->ops->reserve != NULL) {

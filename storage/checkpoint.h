@@ -11,13 +11,13 @@
 #include "storage/marking.h"
 #include "storage/preparer.h"
 #include "storage/range_table.h"
-#include "storage/runs/upkeep.h"
+#include "storage/run_upkeep.h"
 #include "wal/wal.h"
 
 /* Brings one sealed memtable into the bottom store.
  *
- * It removes the flushed buckets (clearing.h), merges runs (runs/upkeep.h), and then writes each entry to a run or to
- * the tree (runs/routing.h). The work is a sequence of steps, each one fully synced transaction of at most `chunk_puts`
+ * It removes the flushed buckets (clearing.h), merges runs (run_upkeep.h), and then writes each entry to a run or to
+ * the tree (run_routing.h). The work is a sequence of steps, each one fully synced transaction of at most `chunk_puts`
  * pages for keys that are neighbours: the cost of LMDB is pages, so a big sorted batch in small contiguous transactions
  * is fastest, and keeps the file small and the log's disk free in between. A range's meta is written in the transaction
  * that completes the range; the last one has the metas of ranges without entries, and the store's applied LSN. A step

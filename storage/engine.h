@@ -105,7 +105,7 @@ void engine_raise_format(struct engine *engine);
 void engine_allow_markers(struct engine *engine);
 void engine_marking_step(struct engine *engine);
 
-/* The folder has format 8, so the store may get sorted runs (storage/runs/kv_runs.h). */
+/* The folder has format 8, so the store may get sorted runs (storage/kv_runs.h). */
 void engine_allow_runs(struct engine *engine);
 
 /* The engine's parts; they stay its own. */

@@ -4,7 +4,7 @@
 #include "storage/engine_internal.h"
 
 /* Where expired keys are found: each layer in memory has a heap of the keys it brought, the store an index, and its
- * runs have lists (runs/expiry_list.h). An entry
+ * runs have lists (expiry_list.h). An entry
  * of a heap leaves it only when its key is seen to be gone or changed; one whose key was handed out comes again
  * later, for the deletion may come to nothing. The index is walked in order, some entries a call; the walk
  * starts over when the store got new entries, and some time after keys were handed out. */

@@ -25,7 +25,7 @@
 /* Present: writes keep the markers (storage/marker.h). Empty: all records have theirs; else u16 range and key of the
  * first that may not. */
 #define META_MARKERS "markers"
-/* The sorted runs that the store has (storage/runs/run_set.h). Absent: it never had one. */
+/* The sorted runs that the store has (storage/run_set.h). Absent: it never had one. */
 #define META_RUNS "runs"
 
 /* Numbers of `size` bytes, at most 8. An absent one is 0. One of another size is ERR_CORRUPT, never 0: the log would

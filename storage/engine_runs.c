@@ -5,7 +5,7 @@
 /* What the engine's owner decides about sorted runs: their limits, and when a checkpoint is due for their sake. */
 
 enum {
-    INDEX_SHARE = 8, /* of the memory budget */
+    INDEX_SHARE = 4, /* of the memory budget */
     DEPTH = 64,
     BATCH_MIN = 64,
     IDLE_MS = 300000,
@@ -13,6 +13,7 @@ enum {
     FUTILE_MS = 1000, /* the pause after a checkpoint whose upkeep had no step, as on a full disk */
     TINY_PAGE_SIZE = 128,
     TINY_DEPTH = 4,
+    TINY_ENTRIES = 24,
     TINY_IDLE_MS = 4000,
     TINY_COUNTS_MS = 200,
     YIELDS_FROM_PERCENT = 10, /* of the active memtable: before writers are paced */
@@ -21,7 +22,7 @@ enum {
 enum err engine_open_runs(struct engine *engine)
 {
     const struct engine_config *config = &engine->config;
-    engine->run_limits = (struct run_limits){.page_size = KV_PAGE_SIZE,
+    engine->run_limits = (struct run_limits){.page_bytes = KV_PAGE_SIZE,
         .batch_min = BATCH_MIN,
         .depth = DEPTH,
         .store_min = config->memory,
@@ -30,9 +31,10 @@ enum err engine_open_runs(struct engine *engine)
         .idle_ms = IDLE_MS,
         .counts_ms = COUNTS_MS};
     if (config->tiny_runs) {
-        engine->run_limits = (struct run_limits){.page_size = TINY_PAGE_SIZE,
+        engine->run_limits = (struct run_limits){.page_bytes = TINY_PAGE_SIZE,
             .batch_min = 1,
             .depth = TINY_DEPTH,
+            .entries_min = TINY_ENTRIES,
             .index_max = config->memory,
             .idle_ms = TINY_IDLE_MS,
             .counts_ms = TINY_COUNTS_MS};

@@ -9,7 +9,7 @@
 #include "storage/expiry_journal.h"
 #include "storage/marker.h"
 #include "storage/marking.h"
-#include "storage/runs/kv_runs.h"
+#include "storage/kv_runs.h"
 
 /* The sum of a range shows that an entry is missing, old or there twice; it does not show that a search
  * would miss one because a branch page leads to the wrong leaf. So the first and the last key of each leaf are

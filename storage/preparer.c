@@ -68,7 +68,7 @@ static enum err route_entries(struct preparer *self, struct kv_read *read, uint6
     struct memtable_entry entry;
     uint64_t weight = 0, run_bytes = 0;
     self->reads.count = self->read_ranges.count = 0;
-    uint64_t unit = self->routing.limits->page_size / 2; /* plain bytes of a run that weigh 1 */
+    uint64_t unit = self->routing.limits->page_bytes / 2; /* plain bytes of a run that weigh 1 */
     while (weight < most && has_entries(self, &cursor) && memtable_cursor_get(&cursor, &entry)) {
         struct prepared_entry *prepared = ARRAY_ADD(&self->next.entries);
         if (prepared == NULL) return ERR_NOMEM;

@@ -4,8 +4,8 @@
 #include "base/array.h"
 #include "base/buffer.h"
 #include "base/thread.h"
-#include "storage/runs/routing.h"
-#include "storage/runs/run_output.h"
+#include "storage/run_output.h"
+#include "storage/run_routing.h"
 #include "storage/undo_log.h"
 
 /* Prepares a checkpoint's entries in batches: it chooses between run and tree, starts the disk reads of their pages,

@@ -13,7 +13,7 @@
 #include "base/file.h"
 #include "base/list.h"
 #include "storage/engine_meta.h"
-#include "storage/runs/kv_runs.h"
+#include "storage/kv_runs.h"
 
 /* The file is a series of runs, each with sorted records of one range:
  *   u16 size of the key | u32 size of the value | key | the value in its stored form, whose checksum covers the key

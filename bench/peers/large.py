@@ -156,11 +156,11 @@ def measure_on_cloud_disk(lab: Any, server: str, keys: int) -> dict[str, float]:
 
 
 def measure_after_ordered_load(lab: Any, keys: int, expires: bool = False) -> dict[str, float]:
-    """Duramen alone. The first overwrites are not timed: they only fill the memtables."""
+    """Duramen alone. The first overwrites are not timed: they fill the memtables and the sorted runs, so that merges begin."""
     with confined(lab, MEMORY, lambda: start_duramen(lab)) as address:
         add_large_list(address)
         write(address, in_batches(range(keys)), expires)
-        for count in (MEMTABLE_KEYS, 2 * MEMTABLE_KEYS):
+        for count in (MEMTABLE_KEYS + keys // 3, max(6 * MEMTABLE_KEYS, keys // 5)):
             rate, _ = write(address, in_batches(random.choices(range(keys), k=count)), expires)
     empty_page_cache(lab)
     with confined(lab, MEMORY, lambda: start_duramen(lab)) as address:

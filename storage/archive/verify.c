@@ -21,7 +21,7 @@
 #include "storage/folder.h"
 #include "storage/folder_guard.h"
 #include "storage/kv_check.h"
-#include "storage/runs/kv_runs.h"
+#include "storage/kv_runs.h"
 #include "storage/range_meta.h"
 
 /* LMDB walks pages as it finds them: on a damaged file it may abort, fault, or follow a page into a circle. The

@@ -598,7 +598,7 @@ Test(runs, a_store_below_its_memory_makes_no_run)
 }
 
 /* The bounds of pages are long here, so this limit is reached before that of a third of the tree. */
-Test(runs, the_indexes_stay_within_an_eighth_of_the_memory)
+Test(runs, the_indexes_stay_within_a_quarter_of_the_memory)
 {
     uint64_t most = 0;
     prefix_size = 450;
@@ -609,6 +609,6 @@ Test(runs, the_indexes_stay_within_an_eighth_of_the_memory)
         uint64_t bytes = runs_totals(store.engine->runs).index_bytes;
         if (bytes > most) most = bytes;
     }
-    cr_assert(most > MEMORY / 16 && most <= MEMORY / 8, "%llu bytes", (unsigned long long)most);
+    cr_assert(most > MEMORY / 8 && most <= MEMORY / 4, "%llu bytes", (unsigned long long)most);
     cr_assert_eq(unreadable_keys() + findings(), 0);
 }

@@ -19,7 +19,7 @@ COLUMNS_MAX = 120
 
 # The layers, from the lowest up: a folder includes its own headers, those of `base`, and what is named here, a whole
 # folder or one header. It may name only what stands above it in this table, so there is no circle.
-STORE = "wal storage storage/runs storage/archive "
+STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
 TYPES = "types types/collection/collection.h types/collection/stream.h types/collection/paged_string.h "
@@ -40,11 +40,9 @@ FOLDERS = {
     "base": "",
     "tls": "",
     "wal": "",
-    # the runs are between the bottom store, whose headers these are, and the engine
-    "storage/runs": "storage/kv.h storage/compression.h storage/engine_meta.h storage/fault.h storage/marker.h",
-    "storage": "wal storage/runs",
+    "storage": "wal",
     "cluster/map": "",
-    "storage/archive": "wal storage storage/runs cluster/map/bucket_record.h cluster/map/members.h",
+    "storage/archive": "wal storage cluster/map/bucket_record.h cluster/map/members.h",
     "types": "",
     "types/collection": "storage/effect.h storage/memtable.h storage/range_check.h",
     "types/rdb": TYPES,

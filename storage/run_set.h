@@ -1,9 +1,9 @@
-#ifndef STORAGE_RUNS_RUN_SET_H
-#define STORAGE_RUNS_RUN_SET_H
+#ifndef STORAGE_RUN_SET_H
+#define STORAGE_RUN_SET_H
 
 #include "base/array.h"
 #include "base/buffer.h"
-#include "storage/runs/run.h"
+#include "storage/run.h"
 
 /* The runs that one snapshot of the store has. A write transaction edits a copy, and stores it in META_RUNS. A set that
  * readers can see never changes.

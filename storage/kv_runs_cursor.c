@@ -2,8 +2,8 @@
 
 #include "base/buffer.h"
 #include "base/progress.h"
-#include "storage/runs/kv_runs.h"
-#include "storage/runs/run_heap.h"
+#include "storage/kv_runs.h"
+#include "storage/run_heap.h"
 
 /* A cursor over a range's tree and its runs. It opens the runs of a bucket when the walk comes to that bucket. */
 
@@ -106,8 +106,8 @@ static enum err step(
             return ERR_AGAIN;
         if (top->stored.size == 0) continue;
         if (kv_value_skim(&cursor->skim, top->stored, value_out)) return OK;
-        return runs_read_value(cursor->heap.source.read, cursor->range, top->key, top->stored,
-            &cursor->plain, value_out);
+        return run_read_value(
+            &cursor->heap.source, cursor->range, top->key, top->stored, &cursor->plain, value_out);
     }
     return cursor->failed;
 }

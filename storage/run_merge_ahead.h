@@ -1,8 +1,8 @@
-#ifndef STORAGE_RUNS_MERGE_AHEAD_H
-#define STORAGE_RUNS_MERGE_AHEAD_H
+#ifndef STORAGE_RUN_MERGE_AHEAD_H
+#define STORAGE_RUN_MERGE_AHEAD_H
 
 #include "base/thread.h"
-#include "storage/runs/merge.h"
+#include "storage/run_merge.h"
 
 /* Reads the next step of a merge in a second thread, while the checkpoint's worker writes the current one. That worker
  * makes all calls. */

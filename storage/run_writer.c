@@ -1,4 +1,4 @@
-#include "storage/runs/run_writer.h"
+#include "storage/run_writer.h"
 
 #include <stdlib.h>
 
@@ -18,19 +18,19 @@ void run_writer_deinit(struct run_writer *writer)
     *writer = (struct run_writer){0};
 }
 
-void run_writer_begin(struct run_writer *writer, const struct kv_ops *ops, uint32_t page_size,
+void run_writer_begin(struct run_writer *writer, const struct kv_ops *ops, uint32_t page_bytes,
     const struct run_info *info)
 {
-    ASSERT(info->id != 0 && info->entries == 0 && page_size > KV_BLOCK_FRONT);
+    ASSERT(info->id != 0 && info->entries == 0 && page_bytes > KV_BLOCK_FRONT);
     run_writer_deinit(writer);
     writer->ops = ops;
-    writer->page_size = page_size;
+    writer->page_bytes = page_bytes;
     writer->now.info = *info;
 }
 
 static size_t block_size(const struct run_writer *writer)
 {
-    return (size_t)RUN_PAGES_PER_BLOCK * writer->page_size - KV_BLOCK_FRONT;
+    return (size_t)RUN_PAGES_PER_BLOCK * writer->page_bytes - KV_BLOCK_FRONT;
 }
 
 static enum err end_block(struct run_writer *writer, struct kv_write *write)
@@ -50,9 +50,9 @@ static enum err end_page(struct run_writer *writer, struct kv_write *write)
     struct buffer *block = &writer->block;
     if (writer->keys.size == 0) return OK;
     size_t size = RUN_PAGE_FRONT + writer->keys.size + writer->values.size;
-    if (round_up(block->size, writer->page_size) + size > block_size(writer))
+    if (round_up(block->size, writer->page_bytes) + size > block_size(writer))
         TRY(end_block(writer, write));
-    size_t offset = round_up(block->size, writer->page_size), padding = offset - block->size;
+    size_t offset = round_up(block->size, writer->page_bytes), padding = offset - block->size;
     uint8_t *at = buffer_reserve(block, padding + size);
     if (at == NULL) return ERR_NOMEM;
     memset(at, 0, padding);
@@ -104,7 +104,7 @@ enum err run_writer_add(
     ASSERT(bytes_compare(key, bytes_of(now->last, now->last_size)) > 0);
     size_t size = value != NULL ? kv_value_size(value) : 0;
     size_t used = KV_BLOCK_FRONT + RUN_PAGE_FRONT + writer->keys.size + writer->values.size;
-    if (used + RUN_ENTRY_FRONT + key.size + size > writer->page_size) TRY(end_page(writer, write));
+    if (used + RUN_ENTRY_FRONT + key.size + size > writer->page_bytes) TRY(end_page(writer, write));
     if (writer->keys.size == 0) TRY(add_bound(writer, key));
     if (!now->info.is_list) TRY(add_hashes(writer, key, value));
     codec_put_u16(&writer->keys, (uint16_t)key.size);

@@ -1,10 +1,10 @@
-#include "storage/runs/merge.h"
+#include "storage/run_merge.h"
 
 #include <stdlib.h>
 
 #include "base/check.h"
 #include "storage/compression.h"
-#include "storage/runs/run_heap.h"
+#include "storage/run_heap.h"
 
 enum {
     ENTRY_BYTES = 24, /* what an entry takes in a leaf, beside key and bytes */
@@ -55,8 +55,8 @@ static enum err take_change(struct reader *reader, const struct run_cursor *top)
         .key_at = step->bytes.size, .key_size = top->key.size, .deletes = top->stored.size == 0};
     struct value *value = &change->value;
     if (!change->deletes &&
-        runs_read_value(
-            reader->heap.source.read, step->merge.range, top->key, top->stored, NULL, value) != OK)
+        run_read_value(
+            &reader->heap.source, step->merge.range, top->key, top->stored, NULL, value) != OK)
         value->flags = VALUE_LOST;
     value->is_unindexed = value->expires_ms > 0;
     TRY(buffer_append(&step->bytes, top->key.at, top->key.size));
@@ -237,7 +237,7 @@ static void end(struct run_set *set, struct run_stack *stack)
 }
 
 enum err merge_step_write(struct merge_step *step, const struct kv_ops *tree,
-    struct kv_write *write, uint32_t page_size, bool saves_space)
+    struct kv_write *write, uint32_t page_bytes, bool saves_space)
 {
     struct run_set *set = runs_edit(write);
     if (set == NULL) return ERR_NOMEM;
@@ -245,7 +245,7 @@ enum err merge_step_write(struct merge_step *step, const struct kv_ops *tree,
     ASSERT(stack != NULL && (set->merge.through == 0 || set->merge.through == step->merge.through));
     int64_t keys = 0;
     if (set->merge.through == 0) begin(set, stack, &step->merge);
-    TRY(expiry_list_write(&step->list, tree, write, page_size,
+    TRY(expiry_list_write(&step->list, tree, write, page_bytes,
         (struct run_info){.range = stack->range, .bucket = stack->bucket}));
     TRY(write_changes(step, tree, write, saves_space, &keys));
     TRY(delete_passed(step, tree, write, stack, run_merge_position(&set->merge)));

@@ -1,8 +1,8 @@
-#ifndef STORAGE_RUNS_RUN_OUTPUT_H
-#define STORAGE_RUNS_RUN_OUTPUT_H
+#ifndef STORAGE_RUN_OUTPUT_H
+#define STORAGE_RUN_OUTPUT_H
 
-#include "storage/runs/expiry_list.h"
-#include "storage/runs/run_writer.h"
+#include "storage/expiry_list.h"
+#include "storage/run_writer.h"
 
 /* Writes a checkpoint's entries to runs: one for each bucket of a range, with a list of its expiries for each
  * transaction. A run may take several transactions, and shows when the last one is committed. */
@@ -19,7 +19,7 @@ static inline bool run_is_sample(struct bytes key)
 /* The owner sets the first two fields and zeroes the rest. */
 struct run_output {
     const struct kv_ops *tree;
-    uint32_t page_size;
+    uint32_t page_bytes;
     atomic_bool has_guessed; /* set before a guess settles an entry */
     struct run_writer carried; /* the run that the last commit has left unfinished */
     struct run_writer fresh; /* one that the open transaction has begun */

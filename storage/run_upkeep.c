@@ -1,4 +1,4 @@
-#include "storage/runs/upkeep.h"
+#include "storage/run_upkeep.h"
 
 #include <stdlib.h>
 
@@ -55,7 +55,8 @@ static uint64_t tree_keys(const struct run_source *source, const struct run_stac
 uint64_t upkeep_excess(
     const struct run_limits *limits, const struct run_totals *totals, uint64_t keys)
 {
-    uint64_t most = keys / TREE_PER_RUNS, index_max = limits->index_max / 4 * 3;
+    uint64_t most = limits->entries_min + keys / TREE_PER_RUNS,
+             index_max = limits->index_max / 4 * 3;
     if (totals->index_bytes > index_max) {
         double fitting = (double)totals->entries * (double)index_max / (double)totals->index_bytes;
         if (fitting < (double)most) most = (uint64_t)fitting;
@@ -159,10 +160,8 @@ static enum err find_garbage(struct upkeep *upkeep, const struct run_source *sou
         struct bytes block;
         if (!ARRAY_ROOM(&upkeep->garbage, 1)) return ERR_NOMEM;
         /* a deletion reads the front of the block */
-        if (source->ops->block_get(source->read, number, &block) == OK) {
-            (void)source->ops->block_admit(source->read, bytes_of(block.at, 1), KV_FOR_GET,
-                &(struct kv_gate){run_request, (void *)(uintptr_t)source});
-        }
+        if (source->ops->block_get(source->read, number, &block) == OK)
+            run_request_bytes(source, bytes_of(block.at, 1));
         upkeep->garbage.at[upkeep->garbage.count++] = number++;
         dead = id;
     }
@@ -184,7 +183,7 @@ static enum err read_merge(struct upkeep *upkeep, const struct run_source *sourc
                 has_stale_lists(upkeep, stack, keys));
     }
     uint64_t bytes =
-        (merge.walks ? 1 + weight / PAGES_PER_WEIGHT : weight) * upkeep->limits->page_size;
+        (merge.walks ? 1 + weight / PAGES_PER_WEIGHT : weight) * upkeep->limits->page_bytes;
     upkeep->step = UPKEEP_MERGES;
     if (!merge_ahead_take(&upkeep->ahead, set, &upkeep->merge))
         TRY(merge_step_read(&upkeep->merge, source->read, &merge, bytes, upkeep->orders.now_ms));
@@ -247,7 +246,7 @@ enum err upkeep_write(struct upkeep *upkeep, struct kv_write *write, bool is_sho
     const struct kv_ops *tree = upkeep->runs->tree;
     if (upkeep->step == UPKEEP_COUNTS) return recount_write(&upkeep->recount, write);
     if (upkeep->step == UPKEEP_MERGES)
-        return merge_step_write(&upkeep->merge, tree, write, upkeep->limits->page_size, is_short);
+        return merge_step_write(&upkeep->merge, tree, write, upkeep->limits->page_bytes, is_short);
     for (size_t i = 0; i < upkeep->garbage.count; i++)
         TRY(tree->block_del(write, upkeep->garbage.at[i]));
     return OK;

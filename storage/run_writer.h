@@ -1,9 +1,9 @@
-#ifndef STORAGE_RUNS_RUN_WRITER_H
-#define STORAGE_RUNS_RUN_WRITER_H
+#ifndef STORAGE_RUN_WRITER_H
+#define STORAGE_RUN_WRITER_H
 
 #include "base/array.h"
 #include "base/buffer.h"
-#include "storage/runs/run.h"
+#include "storage/run.h"
 
 /* Writes a run, in one transaction or in several. Nobody reads the run before its index is stored. */
 
@@ -12,7 +12,7 @@ enum { RUN_PAGES_PER_BLOCK = 16 };
 /* Zeroed at first. */
 struct run_writer {
     const struct kv_ops *ops;
-    uint32_t page_size;
+    uint32_t page_bytes;
     struct run_written {
         struct run_info info; /* id 0: the writer has no run */
         uint32_t blocks;
@@ -26,7 +26,7 @@ struct run_writer {
 };
 
 /* Forgets the writer's run, and begins one with the id, owner, range, bucket and kind of `info`. */
-void run_writer_begin(struct run_writer *writer, const struct kv_ops *ops, uint32_t page_size,
+void run_writer_begin(struct run_writer *writer, const struct kv_ops *ops, uint32_t page_bytes,
     const struct run_info *info);
 void run_writer_deinit(struct run_writer *writer);
 /* Adds a value as it is to be stored, or with NULL a deletion. Keys must rise. */

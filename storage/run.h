@@ -1,5 +1,5 @@
-#ifndef STORAGE_RUNS_RUN_H
-#define STORAGE_RUNS_RUN_H
+#ifndef STORAGE_RUN_H
+#define STORAGE_RUN_H
 
 #include <stdatomic.h>
 
@@ -147,7 +147,12 @@ enum err run_next(const struct run_source *source, struct run_cursor *cursor) MU
 /* As kv_value_decode(), for bytes in the store's map. ERR_CORRUPT fills in the version as stored. */
 enum err run_decode(
     uint16_t range, struct bytes key, struct bytes stored, struct value *value_out) MUST_CHECK;
+/* The same, and unpacks the value as kv_ops.get() does; `scratch` as in compression_unpack(). */
+enum err run_read_value(const struct run_source *source, uint16_t range, struct bytes key,
+    struct bytes stored, struct buffer *scratch, struct value *value_out) MUST_CHECK;
 /* A gate that starts to read the pages that are not in memory, and refuses all. `ctx` is a run_source. */
 const uint8_t *run_request(void *ctx, const struct kv_page *page);
+/* Starts to read a part of a block. */
+void run_request_bytes(const struct run_source *source, struct bytes block);
 
 #endif

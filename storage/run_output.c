@@ -1,4 +1,4 @@
-#include "storage/runs/run_output.h"
+#include "storage/run_output.h"
 
 #include "base/check.h"
 
@@ -11,7 +11,7 @@ static struct run_writer *writer_of(struct run_output *output)
 static enum err write_list(struct run_output *output, struct kv_write *write)
 {
     const struct run_info *run = &writer_of(output)->now.info;
-    return expiry_list_write(&output->list, output->tree, write, output->page_size,
+    return expiry_list_write(&output->list, output->tree, write, output->page_bytes,
         (struct run_info){.owner = run->id, .range = run->range, .bucket = run->bucket});
 }
 
@@ -43,7 +43,7 @@ static enum err begin(
     TRY(run_output_finish(output, write));
     struct run_set *set = runs_edit(write);
     if (set == NULL || run_set_add_stack(set, range, bucket) == NULL) return ERR_NOMEM;
-    run_writer_begin(&output->fresh, output->tree, output->page_size,
+    run_writer_begin(&output->fresh, output->tree, output->page_bytes,
         &(struct run_info){.id = set->next_id++, .range = range, .bucket = bucket});
     return OK;
 }

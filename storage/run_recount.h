@@ -1,7 +1,7 @@
-#ifndef STORAGE_RUNS_RECOUNT_H
-#define STORAGE_RUNS_RECOUNT_H
+#ifndef STORAGE_RUN_RECOUNT_H
+#define STORAGE_RUN_RECOUNT_H
 
-#include "storage/runs/kv_runs.h"
+#include "storage/kv_runs.h"
 
 /* Replaces the guesses of a stack with exact numbers. It looks each key of those runs up once, in order, and writes
  * only the result. The progress is in memory. */

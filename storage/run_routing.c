@@ -1,4 +1,4 @@
-#include "storage/runs/routing.h"
+#include "storage/run_routing.h"
 
 #include "base/stored.h"
 

@@ -1,9 +1,9 @@
-#include "storage/runs/expiry_list.h"
+#include "storage/expiry_list.h"
 
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "storage/runs/run_writer.h"
+#include "storage/run_writer.h"
 
 /* An entry's key is the time, big-endian, and then the stored key. */
 
@@ -53,7 +53,7 @@ static enum err write_entries(
 }
 
 enum err expiry_list_write(struct expiry_list *list, const struct kv_ops *ops,
-    struct kv_write *write, uint32_t page_size, struct run_info info)
+    struct kv_write *write, uint32_t page_bytes, struct run_info info)
 {
     if (list->entries.count == 0) return OK;
     struct run_set *set = runs_edit(write);
@@ -61,7 +61,7 @@ enum err expiry_list_write(struct expiry_list *list, const struct kv_ops *ops,
     struct run_writer writer = {0};
     info.id = set->next_id++;
     info.is_list = true;
-    run_writer_begin(&writer, ops, page_size, &info);
+    run_writer_begin(&writer, ops, page_bytes, &info);
     enum err err = write_entries(list, &writer, write);
     run_writer_deinit(&writer);
     expiry_list_deinit(list);

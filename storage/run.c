@@ -1,9 +1,10 @@
-#include "storage/runs/run.h"
+#include "storage/run.h"
 
 #include <stdlib.h>
 
 #include "base/codec.h"
 #include "base/crc32c.h"
+#include "storage/compression.h"
 #include "storage/fault.h"
 
 /* ---- the index ---- */
@@ -82,7 +83,7 @@ const uint8_t *run_request(void *ctx, const struct kv_page *page)
     return NULL;
 }
 
-static void request(const struct run_source *source, struct bytes block)
+void run_request_bytes(const struct run_source *source, struct bytes block)
 {
     struct run_source copy = *source;
     (void)source->ops->block_admit(
@@ -112,7 +113,7 @@ static enum err load_copy(
     for (uint64_t number = run_block(id, run_index_block(copy)); err == OK; number++) {
         err = source->ops->block_get(source->read, number, &block);
         if (err != OK) break;
-        request(source, block);
+        run_request_bytes(source, block);
         err = append_block(&index, block);
     }
     if (err == ERR_NOT_FOUND && decode_info(buffer_view(&index), &info) && info.id == id) {
@@ -272,7 +273,8 @@ static void read_ahead(const struct run_source *source, struct run_cursor *curso
     if (cursor->requested < first) cursor->requested = first;
     for (struct bytes block; cursor->requested <= first + 1; cursor->requested++) {
         uint64_t number = run_block(run->info.id, cursor->requested);
-        if (source->ops->block_get(source->read, number, &block) == OK) request(source, block);
+        if (source->ops->block_get(source->read, number, &block) == OK)
+            run_request_bytes(source, block);
     }
 }
 
@@ -335,4 +337,16 @@ enum err run_decode(uint16_t range, struct bytes key, struct bytes stored, struc
     if (err != OK) *value_out = (struct value){.version = kv_value_version(stored)};
     fault_guard_end(&guard);
     return err;
+}
+
+enum err run_read_value(const struct run_source *source, uint16_t range, struct bytes key,
+    struct bytes stored, struct buffer *scratch, struct value *value_out)
+{
+    enum { LARGE = 32 << 10 };
+    const struct kv_ops *ops = source->ops;
+    if (stored.size >= LARGE) run_request_bytes(source, stored);
+    TRY(run_decode(range, key, stored, value_out));
+    if (!value_out->is_compressed) return OK;
+    return compression_unpack(
+        ops->compression(source->kv), ops->decompressor(source->read), scratch, value_out);
 }

@@ -1,7 +1,7 @@
-#ifndef STORAGE_RUNS_EXPIRY_LIST_H
-#define STORAGE_RUNS_EXPIRY_LIST_H
+#ifndef STORAGE_EXPIRY_LIST_H
+#define STORAGE_EXPIRY_LIST_H
 
-#include "storage/runs/kv_runs.h"
+#include "storage/kv_runs.h"
 
 /* The expiry index has another order than the keys, so a merge that kept it exact would rewrite it all over. A key that
  * goes through a run is in an *expiry list* instead: the keys of one transaction, by time. A list never changes, and so
@@ -25,7 +25,7 @@ enum err expiry_list_add(
     struct expiry_list *list, struct bytes key, const struct value *value) MUST_CHECK;
 /* Adds the list to its stack, unless it is empty, and empties it. `info` has range, bucket and owner. */
 enum err expiry_list_write(struct expiry_list *list, const struct kv_ops *ops,
-    struct kv_write *write, uint32_t page_size, struct run_info info) MUST_CHECK;
+    struct kv_write *write, uint32_t page_bytes, struct run_info info) MUST_CHECK;
 void expiry_list_deinit(struct expiry_list *list);
 /* Returns about how many entries of a stack's lists are due. */
 uint64_t expiry_lists_due(const struct run_stack *stack, int64_t now_ms);

@@ -1,4 +1,4 @@
-#include "storage/runs/run_set.h"
+#include "storage/run_set.h"
 
 #include <stdlib.h>
 

@@ -1,9 +1,9 @@
-#ifndef STORAGE_RUNS_UPKEEP_H
-#define STORAGE_RUNS_UPKEEP_H
+#ifndef STORAGE_RUN_UPKEEP_H
+#define STORAGE_RUN_UPKEEP_H
 
-#include "storage/runs/merge_ahead.h"
-#include "storage/runs/recount.h"
-#include "storage/runs/run_limits.h"
+#include "storage/run_limits.h"
+#include "storage/run_merge_ahead.h"
+#include "storage/run_recount.h"
 
 /* The work on runs that a checkpoint does before it stores its memtable: merges, recounts and garbage collection.
  *

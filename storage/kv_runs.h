@@ -1,9 +1,9 @@
-#ifndef STORAGE_RUNS_KV_RUNS_H
-#define STORAGE_RUNS_KV_RUNS_H
+#ifndef STORAGE_KV_RUNS_H
+#define STORAGE_KV_RUNS_H
 
 #include <pthread.h>
 
-#include "storage/runs/run_set.h"
+#include "storage/run_set.h"
 
 /* Sorted runs in front of the trees of a store (docs/decisions/0094-sorted-runs.md). runs->ops is the store's own table
  * of calls, in which reads see runs and tree as one, and in which a flush or reset drops runs too. Its counts may be
@@ -52,9 +52,6 @@ static inline struct run_source runs_source(struct kv_read *read)
 bool runs_may_have(const struct kv_read *read, uint16_t range, struct bytes key, uint64_t after);
 /* Returns the most by which the counts of a range may be too high. */
 uint64_t runs_guesses(const struct kv_read *read, uint16_t range);
-/* Checks and unpacks a value of a run, as kv_ops.get() does; `scratch` as in compression_unpack(). */
-enum err runs_read_value(struct kv_read *read, uint16_t range, struct bytes key,
-    struct bytes stored, struct buffer *scratch, struct value *value_out) MUST_CHECK;
 
 /* ---- transactions ---- */
 

@@ -1,7 +1,7 @@
-#ifndef STORAGE_RUNS_RUN_HEAP_H
-#define STORAGE_RUNS_RUN_HEAP_H
+#ifndef STORAGE_RUN_HEAP_H
+#define STORAGE_RUN_HEAP_H
 
-#include "storage/runs/run_set.h"
+#include "storage/run_set.h"
 
 /* Walks several runs of a stack as one: each key once, with its newest entry. */
 

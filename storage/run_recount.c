@@ -1,7 +1,7 @@
-#include "storage/runs/recount.h"
+#include "storage/run_recount.h"
 
 #include "base/check.h"
-#include "storage/runs/run_heap.h"
+#include "storage/run_heap.h"
 
 /* A key that cannot be read counts as old, as in engine_settle(). */
 static bool is_old(const struct recount *recount, const struct run_source *source, struct bytes key)

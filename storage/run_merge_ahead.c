@@ -1,4 +1,4 @@
-#include "storage/runs/merge_ahead.h"
+#include "storage/run_merge_ahead.h"
 
 #include "base/check.h"
 

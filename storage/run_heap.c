@@ -1,4 +1,4 @@
-#include "storage/runs/run_heap.h"
+#include "storage/run_heap.h"
 
 #include <stdlib.h>
 

@@ -1,7 +1,7 @@
-#ifndef STORAGE_RUNS_MERGE_H
-#define STORAGE_RUNS_MERGE_H
+#ifndef STORAGE_RUN_MERGE_H
+#define STORAGE_RUN_MERGE_H
 
-#include "storage/runs/expiry_list.h"
+#include "storage/expiry_list.h"
 
 /* One step of a merge: it moves the next keys of a stack's runs into the tree, and deletes the blocks that it has
  * passed. The transaction also stores the position, so every snapshot shows the same values, and a merge resumes after
@@ -32,7 +32,7 @@ enum err merge_step_read(struct merge_step *step, struct kv_read *read,
     const struct run_merge *merge, uint64_t bytes, int64_t now_ms) MUST_CHECK;
 /* With `saves_space` the step repacks the leaves that it passes even if it changes few of their keys. */
 enum err merge_step_write(struct merge_step *step, const struct kv_ops *tree,
-    struct kv_write *write, uint32_t page_size, bool saves_space) MUST_CHECK;
+    struct kv_write *write, uint32_t page_bytes, bool saves_space) MUST_CHECK;
 void merge_step_deinit(struct merge_step *step);
 
 #endif

@@ -1,9 +1,8 @@
-#include "storage/runs/kv_runs.h"
+#include "storage/kv_runs.h"
 
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "storage/compression.h"
 
 static struct kv_front *front_of(void *handle)
 {
@@ -92,20 +91,6 @@ bool runs_may_have(const struct kv_read *read, uint16_t range, struct bytes key,
     return run_search_next(&search) != NULL;
 }
 
-enum err runs_read_value(struct kv_read *read, uint16_t range, struct bytes key,
-    struct bytes stored, struct buffer *scratch, struct value *value_out)
-{
-    enum { LARGE = 32 << 10 };
-    struct run_source source = runs_source(read);
-    const struct kv_ops *tree = source.ops;
-    if (stored.size >= LARGE)
-        (void)tree->block_admit(read, stored, KV_FOR_GET, &(struct kv_gate){run_request, &source});
-    TRY(run_decode(range, key, stored, value_out));
-    if (!value_out->is_compressed) return OK;
-    return compression_unpack(
-        tree->compression(source.kv), tree->decompressor(read), scratch, value_out);
-}
-
 /* ERR_NOT_FOUND: the tree decides. `gate` may be NULL. */
 static enum err find(struct kv_read *read, uint16_t range, struct bytes key,
     const struct kv_gate *gate, enum kv_page_kind kind, struct bytes *stored_out)
@@ -123,8 +108,9 @@ static enum err get(struct kv_read *read, uint16_t range, struct bytes key, stru
     enum err err = find(read, range, key, NULL, KV_FOR_GET, &stored);
     if (err == ERR_NOT_FOUND) return tree_of(read)->get(read, range, key, value_out);
     TRY(err);
+    struct run_source source = runs_source(read);
     return stored.size == 0 ? ERR_NOT_FOUND
-                            : runs_read_value(read, range, key, stored, NULL, value_out);
+                            : run_read_value(&source, range, key, stored, NULL, value_out);
 }
 
 static enum err has(struct kv_read *read, uint16_t range, struct bytes key, int64_t *expires_ms_out)
@@ -163,7 +149,7 @@ static bool look_up_in_runs(
         source.kind = KV_LEAF;
         enum err err = run_get(&source, run, lookup->key, &stored);
         if (err == OK && stored.size > 0 && stored.size <= KV_PAGE_SIZE) {
-            lookup->found = runs_read_value(read, lookup->range, lookup->key, stored, NULL,
+            lookup->found = run_read_value(&source, lookup->range, lookup->key, stored, NULL,
                                 &lookup->value) == OK;
             return false;
         }

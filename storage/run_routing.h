@@ -1,8 +1,8 @@
-#ifndef STORAGE_RUNS_ROUTING_H
-#define STORAGE_RUNS_ROUTING_H
+#ifndef STORAGE_RUN_ROUTING_H
+#define STORAGE_RUN_ROUTING_H
 
-#include "storage/runs/kv_runs.h"
-#include "storage/runs/run_limits.h"
+#include "storage/kv_runs.h"
+#include "storage/run_limits.h"
 
 /* Decides for each entry of a checkpoint whether it goes to a run or to the tree.
  *
