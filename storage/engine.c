@@ -296,7 +296,10 @@ static double overfill(const struct engine *engine)
 
 bool engine_is_behind(const struct engine *engine)
 {
-    return engine->sealed.memtable != NULL && overfill(engine) > -THROTTLE_SLACK_PERCENT / 100.0;
+    /* optional merges give the active memtable a head start */
+    int start_percent = engine_has_runs(engine) ? PACE_FROM_PERCENT : 0;
+    return engine->sealed.memtable != NULL &&
+        overfill(engine) > (start_percent - THROTTLE_SLACK_PERCENT) / 100.0;
 }
 
 /* The row cache may have what the two memtables leave of their budget. */
