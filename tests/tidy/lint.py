@@ -23,7 +23,7 @@ from typing import Callable, NamedTuple
 
 from tidy import listed
 
-LINTED = "05108da43a4fcedc198421963573c3d8356c487e"  # a commit whose CI run has passed; move it forward with each release
+LINTED = "33c7f7c9e0d7fc4b00c040f388c11d3eeced72b7"  # a commit whose CI run has passed; move it forward with each release
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 NPM_FOLDER = os.path.join(SOURCE, "build", "linters")
