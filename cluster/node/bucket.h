@@ -49,9 +49,11 @@ static inline bool node_is_database(const struct node *node, uint16_t bucket)
 const struct bucket_settings *node_bucket_settings(const struct node *node, uint16_t bucket);
 /* Highest bucket id + 1. */
 uint16_t node_bucket_count(const struct node *node);
-/* Returns the version of this node's table of members and buckets. It grows with each change, and has the same meaning
- * on every node. */
+/* Returns the version of this node's table of members and buckets: an index of range 0 that grows with each change. */
 uint64_t node_table_version(const struct node *node);
+/* Returns whether this node's table is at least as new as another node's of that version. Equal tables may have
+ * different versions: a copy has the index at which it was made, and the store keeps no index of a deletion. */
+bool node_has_table(const struct node *node, uint64_t version);
 
 /* Returns the current generation of bucket ids. An id is reused some time after its bucket was dropped, so code that
  * keeps an id must also keep the generation at which it looked the id up. */

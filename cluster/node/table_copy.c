@@ -56,6 +56,13 @@ uint64_t node_table_version(const struct node *node)
     return node->membership.version;
 }
 
+bool node_has_table(const struct node *node, uint64_t version)
+{
+    const struct group *meta = node->host.groups[META_RANGE];
+    return node->membership.version >= version ||
+        (meta != NULL && !node->membership.awaits_buckets && meta->applied >= version);
+}
+
 bool table_copy_is_unconfirmed(const struct node *node)
 {
     return node->membership.is_from_disk && node->host.reports[META_RANGE].heard_ns == 0;

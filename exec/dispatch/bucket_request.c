@@ -27,7 +27,7 @@ static bool is_known(const struct bucket_request *bucket, uint16_t id, bool late
     if (bucket->version == 0) return (id != BUCKET_ABSENT) == (bucket->what != BUCKET_DROP);
     bool found = id != BUCKET_ABSENT && !bucket->all &&
         (!bucket->together || node_bucket_range(node, id) != 0);
-    return id == bucket->told && (found || late || node_table_version(node) >= bucket->version);
+    return id == bucket->told && (found || late || node_has_table(node, bucket->version));
 }
 
 static void on_news(struct waiter *waiter)

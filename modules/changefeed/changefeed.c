@@ -165,7 +165,7 @@ static void on_now(struct scatter *scatter, const struct answer_failure *failure
 {
     struct changefeed *feed = CONTAINER_OF(scatter, struct changefeed, scatter);
     const struct op_host *host = feed->request.host;
-    bool behind = feed->table > node_table_version(host->node);
+    bool behind = !node_has_table(host->node, feed->table);
     bool late = now_of(feed) - feed->told_ns > host->deadline_ns;
     if (!feed->told && (failure != NULL || (behind && late))) {
         feed->failure = answer_failure_of(ANSWER_UNAVAILABLE, "not every range can be reached");

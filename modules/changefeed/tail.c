@@ -163,7 +163,7 @@ static void on_reply(void *ctx, struct rpc_reply *result)
     struct op_host *host = tail->host;
     struct changes_reply reply;
     if (result->outcome != NODE_REPLIED || !changes_get_done(result->reader.rest, &reply) ||
-        reply.table > node_table_version(host->node) ||
+        !node_has_table(host->node, reply.table) ||
         (followed->next.index != 0 && place_is_before(followed->next, reply.from))) {
         followed->paused_until_ns = op_turn_ns(tail->host) + PAUSE_NS;
         return;

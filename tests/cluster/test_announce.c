@@ -239,6 +239,26 @@ Test(announce, buckets_are_not_loaded_until_the_log_has_reached_the_newest_recor
     cr_assert(node_serves(world.node, META_RANGE));
 }
 
+Test(announce, a_replica_has_the_table_of_a_copy_that_was_made_after_the_last_change)
+{
+    begin(SELF_LEADS, false);
+    run(1500);
+    commit_closings(7);
+    /* an entry that changes no record of the table */
+    struct value value = {.bytes = bytes_of_text("v")};
+    node_txn_begin(world.node);
+    bool put =
+        node_put_value(world.node, META_RANGE, MEMBER_BUCKET + 1, bytes_of_text("k"), &value);
+    cr_assert_neq(node_txn_end(world.node, put), 0);
+    run(100);
+    uint64_t copied = world.node->host.groups[META_RANGE]->applied;
+    cr_assert_gt(copied, node_table_version(world.node));
+    cr_assert(node_has_table(world.node, copied), "its changefeeds would wait for the next change");
+    cr_assert_not(node_has_table(world.node, copied + 1));
+    world.node->membership.awaits_buckets = true;
+    cr_assert_not(node_has_table(world.node, copied));
+}
+
 Test(announce, a_replica_that_is_filled_again_does_not_go_back_to_older_buckets)
 {
     uint8_t data[64];

@@ -93,6 +93,11 @@ uint64_t node_table_version(const struct node *node)
     return 1 + (node->bucket[0] != 0);
 }
 
+bool node_has_table(const struct node *node, uint64_t version)
+{
+    return node_table_version(node) >= version;
+}
+
 bool node_has(const struct node *node, uint16_t range)
 {
     return node->has[range];
