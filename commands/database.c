@@ -117,13 +117,15 @@ static enum err swap(struct call *call, const uint16_t buckets[2], struct listin
     size_t first_count = 0;
     for (int i = 0; i < 2; i++) {
         struct node_position position = {.only_range = node_bucket_range(call->node, buckets[i])};
-        bool done;
+        bool done = false;
         crossings_count_refusal(call, buckets[i]);
         first_count = listing->count;
-        TRY(node_walk(call->node, call->view, buckets[i], &position, SWAP_KEYS_MAX, &done, list_key,
-            listing));
-        if (!done || listing->count > SWAP_KEYS_MAX || listing->bytes > SWAP_BYTES_MAX)
-            return ERR_TOO_LARGE;
+        while (!done) { /* deleted and expired keys use up visits too */
+            TRY(node_walk(call->node, call->view, buckets[i], &position, SWAP_KEYS_MAX, &done,
+                list_key, listing));
+            if (listing->count > SWAP_KEYS_MAX || listing->bytes > SWAP_BYTES_MAX)
+                return ERR_TOO_LARGE;
+        }
     }
     TRY(listing->keys.failed ? ERR_NOMEM : node_admit(call->node, listing->bytes));
     struct codec_reader reader = {.rest = buffer_view(&listing->keys)};

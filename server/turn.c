@@ -91,6 +91,14 @@ _Noreturn static void stop_damaged(struct server *server)
             : "start the node again, and the other members rebuild its data"));
 }
 
+_Noreturn static void stop_without_disk(const struct server *server)
+{
+    output_exit_now(SERVER_FAIL(EXIT_DURABILITY,
+        "%s: the disk has failed; what was acknowledged before is safe; check the disk, then start "
+        "again",
+        server->config.data));
+}
+
 static void poll_node(struct server *server)
 {
     server->peer_streams.has_news = false;
@@ -98,6 +106,7 @@ static void poll_node(struct server *server)
     enum err err = node_poll(server->node);
     if (err == ERR_PERMISSION) stop_refused(server);
     if (err == ERR_UNREADABLE) stop_damaged(server);
+    if (err == ERR_IO) stop_without_disk(server);
     if (err != OK) stop_poisoned();
     op_turn(&server->op);
     auth_poll(server);

@@ -51,11 +51,6 @@ static void room_look(struct checkpoint *checkpoint)
     thread_unlock(&checkpoint->thread);
 }
 
-static bool is_short_of_room(const struct checkpoint *checkpoint)
-{
-    return atomic_load(&checkpoint->room_short);
-}
-
 /* The reserve grows with `bytes` of data, and never shrinks. */
 static void room_follow(struct checkpoint *checkpoint, uint64_t bytes)
 {
@@ -77,7 +72,7 @@ static bool room_ask(struct checkpoint *checkpoint, uint64_t size)
 
 bool checkpoint_lacks_room(const struct checkpoint *checkpoint, uint64_t size)
 {
-    return size > atomic_load(&checkpoint->room) && is_short_of_room(checkpoint);
+    return size > atomic_load(&checkpoint->room) && checkpoint_is_short(checkpoint);
 }
 
 uint64_t checkpoint_room_age_ms(const struct checkpoint *checkpoint)
@@ -118,16 +113,16 @@ enum err checkpoint_room(struct checkpoint *checkpoint, uint64_t size)
     if (size + checkpoint->room_ahead <= atomic_load(&checkpoint->room)) return OK;
     bool asked = atomic_load(&checkpoint->room_asked);
     if (!asked &&
-        (!is_short_of_room(checkpoint) || checkpoint_room_age_ms(checkpoint) >= ROOM_AGAIN_MS))
+        (!checkpoint_is_short(checkpoint) || checkpoint_room_age_ms(checkpoint) >= ROOM_AGAIN_MS))
         asked = room_ask(checkpoint, size);
     uint64_t room = atomic_load(&checkpoint->room);
     if (room >= 2 * (uint64_t)ROOM_AHEAD) checkpoint->room_waits = false;
     /* A write must not fail just because the reserve has started small, and one inside a transaction cannot be retried.
      * So the owner makes the look itself, which is one fallocate(). */
-    if (size > room && checkpoint->room_waits && !is_short_of_room(checkpoint)) {
+    if (size > room && checkpoint->room_waits && !checkpoint_is_short(checkpoint)) {
         if (room_ask(checkpoint, size)) room_look(checkpoint);
         asked =
-            !is_short_of_room(checkpoint); /* an older look of the thread may have ended later */
+            !checkpoint_is_short(checkpoint); /* an older look of the thread may have ended later */
     }
     if (size <= atomic_load(&checkpoint->room)) return OK;
     return asked ? ERR_AGAIN : ERR_FULL;
@@ -176,7 +171,7 @@ static uint64_t total_work(const struct checkpoint *checkpoint)
 {
     return memtable_count(checkpoint->job.memtable) + checkpoint->job.expiring -
         checkpoint->position.listed + clearing_work(&checkpoint->clearing, NULL) +
-        checkpoint->upkeep.owed;
+        checkpoint->upkeep.required;
 }
 
 void checkpoint_start(struct checkpoint *checkpoint, const struct checkpoint_job *job)
@@ -341,7 +336,7 @@ static enum err step_metas(struct checkpoint *checkpoint, struct step *step)
 /* A full disk has no room for a journal. */
 static bool may_defer_expiry(const struct checkpoint *checkpoint)
 {
-    return checkpoint->config.journal->is_enabled && !checkpoint->tight && !is_short_of_room(checkpoint);
+    return checkpoint->config.journal->is_enabled && !checkpoint->tight && !checkpoint_is_short(checkpoint);
 }
 
 static bool is_clearing(const struct checkpoint *checkpoint)
@@ -358,11 +353,11 @@ static enum err step_choose(struct checkpoint *checkpoint, struct step *step)
     step->kind = journal->is_recovered ? STEP_JOURNAL : is_clearing(checkpoint) ? STEP_CLEARING : STEP_UPKEEP;
     if (step->kind != STEP_UPKEEP) return OK;
     if (at->phase == PHASE_UPKEEP) {
-        TRY(upkeep_read(&checkpoint->upkeep, step->weight_max, is_short_of_room(checkpoint)));
+        TRY(upkeep_read(&checkpoint->upkeep, step->weight_max, checkpoint_is_short(checkpoint)));
         if (checkpoint->upkeep.step != UPKEEP_NONE) return OK;
         at->phase = PHASE_JOURNAL;
     }
-    if (at->phase == PHASE_JOURNAL && (journal->committed.pages == 0 || checkpoint->upkeep.paid == 0)) {
+    if (at->phase == PHASE_JOURNAL && (journal->committed.pages == 0 || checkpoint->upkeep.done == 0)) {
         at->phase = PHASE_ENTRIES;
         for (uint32_t range = 0; range < table->ranges; range++)
             table->slots[range].is_journaled = false;
@@ -402,7 +397,7 @@ static enum err step_upkeep(struct checkpoint *checkpoint, struct step *step)
     uint16_t range = checkpoint->upkeep.merge.merge.range;
     if (may_defer_expiry(checkpoint) && (range_table_wanted(table, range).flags & RANGE_META_INSTALLING) == 0)
         checkpoint->config.ops->defer_expiry(step->write, &journal->changes);
-    TRY(upkeep_write(&checkpoint->upkeep, step->write, is_short_of_room(checkpoint)));
+    TRY(upkeep_write(&checkpoint->upkeep, step->write, checkpoint_is_short(checkpoint)));
     table->slots[range].is_journaled |= journal->changes.size > 0;
     return expiry_journal_append(journal, step->write);
 }
@@ -443,13 +438,13 @@ static void step_publish(struct checkpoint *checkpoint, const struct step *step)
     uint64_t now = now_ns(checkpoint);
     const struct upkeep *upkeep = &checkpoint->upkeep;
     uint64_t merged = checkpoint->entries + clearing_work(&checkpoint->clearing, &step->at.cleared) +
-        (upkeep->paid < upkeep->owed ? upkeep->paid : upkeep->owed);
+        (upkeep->done < upkeep->required ? upkeep->done : upkeep->required);
     if (journal->sorted.count > 0 && step->at.range == checkpoint->config.table->ranges) {
         merged += (checkpoint->job.expiring - step->at.listed) * journal->pending.applied /
             journal->sorted.count;
     }
     /* writers are paced by the speed of the work that must be done */
-    if (step->kind == STEP_UPKEEP && !upkeep->is_owed)
+    if (step->kind == STEP_UPKEEP && !upkeep->is_required)
         atomic_fetch_add(&checkpoint->started_ns, now - step->began_ns);
     atomic_store(&checkpoint->total, total_work(checkpoint));
     atomic_store(&checkpoint->merged, merged);
@@ -468,7 +463,7 @@ static void step_publish(struct checkpoint *checkpoint, const struct step *step)
 static uint64_t step_weight(struct checkpoint *checkpoint)
 {
     uint64_t most = checkpoint->config.chunk_puts;
-    if (is_short_of_room(checkpoint)) {
+    if (checkpoint_is_short(checkpoint)) {
         most = 1 + most / SHORT_OF_ROOM;
     } else if (atomic_load(&checkpoint->is_throttled)) {
         most = 1 + most / THROTTLED_DIVISOR;
@@ -591,7 +586,7 @@ void checkpoint_allow_marking(struct checkpoint *checkpoint)
 /* On a full disk, the reserve is for the writes that were accepted. */
 static bool lacks_markers(const struct checkpoint *checkpoint)
 {
-    return checkpoint->may_mark && !checkpoint->marking.is_done && !is_short_of_room(checkpoint);
+    return checkpoint->may_mark && !checkpoint->marking.is_done && !checkpoint_is_short(checkpoint);
 }
 
 static void marking_run(struct checkpoint *checkpoint)

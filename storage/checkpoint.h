@@ -138,6 +138,11 @@ enum err checkpoint_wait(
 /* OK: disk space is reserved for the store to grow by `size` bytes. ERR_AGAIN: not known yet, wake() follows when it
  * is; ERR_FULL: the disk has no more room. Reserves more than asked for, so that callers seldom wait. */
 enum err checkpoint_room(struct checkpoint *checkpoint, uint64_t size) MUST_CHECK;
+/* The last look found less room than it wanted. */
+static inline bool checkpoint_is_short(const struct checkpoint *checkpoint)
+{
+    return atomic_load(&checkpoint->room_short);
+}
 /* As of the last look the store cannot grow by `size` bytes. How long ago that was. */
 bool checkpoint_lacks_room(const struct checkpoint *checkpoint, uint64_t size);
 uint64_t checkpoint_room_age_ms(const struct checkpoint *checkpoint);

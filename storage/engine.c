@@ -88,11 +88,11 @@ static uint64_t seal_age_ms(const struct engine *engine)
     return age < SEAL_AGE_MS ? SEAL_AGE_MS : age < SEAL_AGE_MS_MAX ? age : SEAL_AGE_MS_MAX;
 }
 
-/* Whether the store can take no more checkpoints, whatever thread has found that out. */
-bool engine_is_condemned(const struct engine *engine)
+/* Why the store can take no more checkpoints, whatever thread has found that out. */
+enum err engine_store_failure(const struct engine *engine)
 {
     const struct kv_ops *ops = engine->config.kv;
-    return ops->is_condemned != NULL && ops->is_condemned(engine->kv);
+    return ops->failure != NULL ? ops->failure(engine->kv) : OK;
 }
 
 /* ---- sealing and checkpoints ---- */
@@ -523,7 +523,7 @@ static void install_ended(void *ctx, uint16_t range, enum err result, const stru
     engine_read_done(engine);
     row_cache_clear(&engine->cache);
     engine_load_counts(engine, range);
-    tally_drop(&engine->wrong_guesses, range);
+    engine_runs_replaced(engine, range);
     engine_expiry_restart(engine);
 }
 
@@ -547,9 +547,8 @@ static void poll_streams(struct engine *engine)
 
 enum err engine_poll(struct engine *engine)
 {
-    enum err err = wal_poll(engine->wal);
-    if (err != OK) engine->failed = err;
-    if (engine_is_condemned(engine)) engine->failed = ERR_UNREADABLE;
+    enum err err = wal_poll(engine->wal), of_store = engine_store_failure(engine);
+    if (err != OK || of_store != OK) engine->failed = of_store != OK ? of_store : err;
     if (engine->failed != OK) return engine->failed;
     disk_reader_poll(&engine->disk_reader);
     poll_streams(engine);

@@ -239,14 +239,6 @@ enum err engine_damaged_look(struct engine *engine, const struct damage_place *p
  * went on; the value is counted in the stats). */
 enum err engine_scan(struct engine *engine, uint16_t range, struct bytes from, bool after,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
-/* The same step by step, for merging ranges. A cursor must be closed before the next call that applies or polls. */
-struct engine_cursor;
-enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes from, bool after,
-    struct engine_cursor **cursor_out) MUST_CHECK;
-/* Key and value borrow until the next call. ERR_NOT_FOUND at the end; ERR_CORRUPT: this value is damaged, go on. */
-enum err engine_cursor_next(
-    struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out) MUST_CHECK;
-void engine_cursor_close(struct engine_cursor *cursor);
 
 /* A walk over keys decompresses nothing, and its caller must not use the bytes of values. The header of a large value
  * is checked only if the caller would leave out the key because of it: */
@@ -257,22 +249,32 @@ struct engine_keys {
      * which each() sets it to true are. */
     bool *is_listed;
 };
-/* As engine_scan() and engine_cursor_open(), for a caller that stops at the first key beyond the bucket of `from`.
+/* As engine_scan(), for a caller that stops at the first key beyond the bucket of `from`.
  * `keys` may be NULL. each() also gets some of many deleted keys, with the value NULL, so that it can end a long
  * walk. */
 enum err engine_scan_keys(struct engine *engine, uint16_t range, struct bytes from, bool after,
     const struct engine_keys *keys,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx) MUST_CHECK;
+/* The same step by step, for merging ranges. A cursor must be closed before the next call that applies or polls. */
+struct engine_cursor;
 enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct bytes from,
     bool after, const struct engine_keys *keys, struct engine_cursor **cursor_out) MUST_CHECK;
+/* Key and value borrow until the next call. ERR_NOT_FOUND at the end; ERR_CORRUPT: this value is damaged, go on;
+ * ERR_AGAIN: the key is one of many deleted ones, go on. */
+enum err engine_cursor_next(
+    struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out) MUST_CHECK;
+void engine_cursor_close(struct engine_cursor *cursor);
 
 /* Number of keys of a bucket (expired ones not yet removed included), in all data ranges of this node, or in one:
  * exact if engine_settle() and then engine_count_runs() have returned true in this turn, else perhaps too high. Only
  * clients' buckets need the second call. */
 uint64_t engine_count(const struct engine *engine, uint16_t bucket);
 uint64_t engine_count_range(const struct engine *engine, uint16_t range, uint16_t bucket);
-/* Returns an estimate of how many keys of that count are in runs, and counted twice. */
-uint64_t engine_wrong_guesses(const struct engine *engine, uint16_t range, uint16_t bucket);
+/* Without that call, the count of a range is too high by at most `all`, and probably by about `wrong`. */
+struct engine_guesses {
+    uint64_t all, wrong;
+};
+struct engine_guesses engine_guesses(const struct engine *engine, uint16_t range, uint16_t bucket);
 /* Finds out which keys in memory are new, and so count, for at most 2 ms a turn. True: this is known of all. */
 bool engine_settle(struct engine *engine);
 /* Returns whether that is known of the keys that a client's bucket has in runs; from NODE_BUCKETS_MAX on, of all

@@ -97,8 +97,12 @@ struct engine {
     struct run_limits run_limits;
     struct run_totals run_totals; /* before the running checkpoint, like the next three */
     uint64_t keys_below_runs;
-    struct tally wrong_guesses; /* about so many keys of `stored` are counted twice */
-    bool guessed_buckets[NODE_BUCKETS_MAX]; /* of clients */
+    struct guessed_stack {
+        uint16_t range, bucket;
+        struct engine_guesses guesses;
+    } guessed[RUN_STACKS_MAX];
+    size_t guessed_count;
+    uint64_t deleted_passed; /* by scans, in long stretches, since the last merge */
     uint16_t counted_bucket; /* as for engine_count_runs() */
     bool allows_runs;
     uint64_t runs_chosen_ns; /* when a checkpoint last preferred a run to the tree */
@@ -169,7 +173,7 @@ enum err layer_apply(struct memtable *memtable, struct engine *owner, const stru
 /* Monotonic time. */
 uint64_t engine_now_ns(const struct engine *engine);
 /* The store can take no more checkpoints, whatever thread has found that out. */
-bool engine_is_condemned(const struct engine *engine);
+enum err engine_store_failure(const struct engine *engine);
 /* By how much the store may have to grow for what is in memory and `size` bytes more. */
 uint64_t engine_growth(struct engine *engine, size_t size);
 /* Reserves disk space for what is in memory now, and not for what there was at most. */
@@ -194,6 +198,8 @@ size_t engine_seal_bytes_of(size_t memory);
 enum err engine_open_runs(struct engine *engine) MUST_CHECK;
 /* Takes the numbers of keys and of runs from the store, while no checkpoint runs. */
 void engine_load_runs(struct engine *engine);
+/* A snapshot has replaced the range, so its count has no guesses. */
+void engine_runs_replaced(struct engine *engine, uint16_t range);
 /* Fills in the job's part about runs; engine_runs_published() follows its checkpoint. */
 void engine_plan_runs(struct engine *engine, struct checkpoint_job *job);
 void engine_runs_published(struct engine *engine);

@@ -350,7 +350,6 @@ static void engine_free(struct engine *engine)
     if (engine->kv != NULL) engine->config.kv->close(engine->kv);
     damage_free(engine->damage);
     tally_deinit(&engine->stored);
-    tally_deinit(&engine->wrong_guesses);
     range_table_free(engine->table);
     free(engine->installing);
     free(engine->range_applied);
@@ -467,7 +466,8 @@ enum err engine_open(
     engine->seal_bytes = engine_seal_bytes_of(config->memory);
     row_cache_init(&engine->cache, config->memory);
     enum err err = open_parts(engine, report);
-    if (err != OK && engine->kv != NULL && engine_is_condemned(engine)) err = ERR_UNREADABLE;
+    if (err != OK && engine->kv != NULL && engine_store_failure(engine) != OK)
+        err = engine_store_failure(engine);
     if (err != OK) {
         if (report->detail[0] == '\0')
             snprintf(report->detail, sizeof report->detail, "%s", err_text(err));
@@ -513,7 +513,7 @@ void engine_close(struct engine *engine, bool checkpoint)
         enum err err = drain(engine, engine_now_ns(engine) + (uint64_t)CLOSE_MS * 1000000u);
         thread_stop(&engine->checkpoint.thread);
         if (err == OK) engine_reserve_anew(engine);
-        if (err != OK && engine_is_condemned(engine)) err = ERR_UNREADABLE;
+        if (err != OK && engine_store_failure(engine) != OK) err = engine_store_failure(engine);
         if (err != OK)
             log_warn("closing without a checkpoint; the next start replays the WAL", "error=%s",
                 err_name(err));

@@ -255,12 +255,6 @@ static enum err open_cursor(struct engine *engine, uint16_t range, struct bytes 
     return OK;
 }
 
-enum err engine_cursor_open(struct engine *engine, uint16_t range, struct bytes from, bool after,
-    struct engine_cursor **cursor_out)
-{
-    return open_cursor(engine, range, from, after, false, NULL, cursor_out);
-}
-
 enum err engine_cursor_open_keys(struct engine *engine, uint16_t range, struct bytes from,
     bool after, const struct engine_keys *keys, struct engine_cursor **cursor_out)
 {
@@ -364,8 +358,7 @@ static enum err next_of_layers(
     }
 }
 
-/* ERR_AGAIN: the key is one of many deleted ones. */
-static enum err next_or_deleted(
+enum err engine_cursor_next(
     struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out)
 {
     struct decompressor *decompressor = cursor->engine->decompressor;
@@ -375,15 +368,7 @@ static enum err next_or_deleted(
         ? next_of_store(cursor, key_out, value_out)
         : next_of_layers(cursor, key_out, value_out);
     decompressor->unpacks = UNPACK_ALL;
-    return err;
-}
-
-enum err engine_cursor_next(
-    struct engine_cursor *cursor, struct bytes *key_out, struct value *value_out)
-{
-    enum err err;
-    for (size_t count = 0; (err = next_or_deleted(cursor, key_out, value_out)) == ERR_AGAIN;)
-        progress_count(count++);
+    if (err == ERR_AGAIN) cursor->engine->deleted_passed += KV_DELETED_MAX + 1;
     return err;
 }
 
@@ -412,7 +397,7 @@ static enum err scan(struct engine_cursor *cursor, bool *is_listed,
     for (size_t count = 0;; progress_count(count++)) {
         struct bytes key;
         struct value value;
-        err = next_or_deleted(cursor, &key, &value);
+        err = engine_cursor_next(cursor, &key, &value);
         if (err == ERR_CORRUPT) {
             damage = err;
             continue;
@@ -434,7 +419,7 @@ enum err engine_scan(struct engine *engine, uint16_t range, struct bytes from, b
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
 {
     struct engine_cursor *cursor;
-    TRY(engine_cursor_open(engine, range, from, after, &cursor));
+    TRY(open_cursor(engine, range, from, after, false, NULL, &cursor));
     return scan(cursor, NULL, each, ctx);
 }
 
@@ -568,15 +553,6 @@ uint64_t engine_count_range(const struct engine *engine, uint16_t range, uint16_
     ASSERT(range <= engine->config.ranges);
     int64_t keys = count_range(engine, range, bucket);
     return keys < 0 ? 0 : (uint64_t)keys;
-}
-
-uint64_t engine_wrong_guesses(const struct engine *engine, uint16_t range, uint16_t bucket)
-{
-    const struct memtable *sealed = engine->sealed.memtable;
-    if (memtable_cleared(engine->active.memtable, range, bucket) ||
-        (sealed != NULL && memtable_cleared(sealed, range, bucket)))
-        return 0;
-    return (uint64_t)tally_get(&engine->wrong_guesses, range, bucket);
 }
 
 struct bytes engine_random_key(

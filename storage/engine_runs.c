@@ -64,16 +64,53 @@ static bool wants_counts(const struct engine *engine)
     return engine_now_ns(engine) < engine->counts_until_ns;
 }
 
+/* A flush in a memtable makes the count exact, before a checkpoint has removed the keys. */
+static bool is_flushed(const struct engine *engine, const struct guessed_stack *stack)
+{
+    const struct memtable *sealed = engine->sealed.memtable;
+    return memtable_cleared(engine->active.memtable, stack->range, stack->bucket) ||
+        (sealed != NULL && memtable_cleared(sealed, stack->range, stack->bucket));
+}
+
 static bool is_guessed(const struct engine *engine, uint16_t bucket)
 {
-    return bucket < NODE_BUCKETS_MAX ? engine->guessed_buckets[bucket]
-                                     : engine->run_totals.is_guessed;
+    if (engine->guessed_count == 0) return engine->run_totals.is_guessed; /* true: a read failed */
+    for (size_t i = 0; i < engine->guessed_count; i++) {
+        const struct guessed_stack *stack = &engine->guessed[i];
+        if ((bucket >= NODE_BUCKETS_MAX || stored_decode(stack->bucket).owner == bucket) &&
+            !is_flushed(engine, stack))
+            return true;
+    }
+    return false;
+}
+
+struct engine_guesses engine_guesses(const struct engine *engine, uint16_t range, uint16_t bucket)
+{
+    struct engine_guesses guesses = {0};
+    for (size_t i = 0; i < engine->guessed_count; i++) {
+        const struct guessed_stack *stack = &engine->guessed[i];
+        if (stack->range == range && stack->bucket == bucket && !is_flushed(engine, stack))
+            guesses = stack->guesses;
+    }
+    if (engine->guessed_count == 0 && engine->run_totals.is_guessed)
+        guesses.all = engine->run_totals.entries;
+    if (engine->sealed.memtable != NULL && atomic_load(&engine->checkpoint.output.has_guessed))
+        guesses.all += memtable_range_count(engine->sealed.memtable, range);
+    return guesses;
+}
+
+void engine_runs_replaced(struct engine *engine, uint16_t range)
+{
+    for (size_t i = 0; i < engine->guessed_count; i++) {
+        if (engine->guessed[i].range == range)
+            engine->guessed[i].guesses = (struct engine_guesses){0};
+    }
 }
 
 /* Buckets are recounted one at a time. */
 static bool awaits_recount(const struct engine *engine)
 {
-    return is_guessed(engine, engine->counted_bucket) && wants_counts(engine);
+    return wants_counts(engine) && is_guessed(engine, engine->counted_bucket);
 }
 
 bool engine_count_runs(struct engine *engine, uint16_t bucket)
@@ -89,28 +126,26 @@ bool engine_count_runs(struct engine *engine, uint16_t bucket)
 static void load_stacks(struct engine *engine)
 {
     const struct run_set *set = engine_reading(engine) == OK ? runs_of(engine->read) : NULL;
-    tally_deinit(&engine->wrong_guesses);
-    tally_init(&engine->wrong_guesses, engine->config.ranges + 1);
-    engine->keys_below_runs = 0;
-    memset(engine->guessed_buckets, set == NULL && engine->run_totals.is_guessed,
-        sizeof engine->guessed_buckets);
+    engine->keys_below_runs = engine->guessed_count = 0;
     for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
         const struct run_stack *stack = &set->stacks.at[i];
         int64_t in_tree = tally_get(&engine->stored, stack->range, stack->bucket) - stack->keys;
         engine->keys_below_runs += in_tree > 0 ? (uint64_t)in_tree : 0;
-        engine->guessed_buckets[stored_decode(stack->bucket).owner] |= run_stack_is_guessed(stack);
-        int64_t *wrong =
-            stack->samples > 0 ? tally_bucket(&engine->wrong_guesses, stack->bucket) : NULL;
-        uint64_t guesses = run_array_entries(&stack->runs, stack->counted, stack->guessed);
-        if (wrong != NULL)
-            wrong[stack->range] = (int64_t)(guesses * stack->samples_old / stack->samples);
+        if (!run_stack_is_guessed(stack)) continue;
+        uint64_t all = run_array_entries(&stack->runs, stack->counted, stack->guessed);
+        uint64_t wrong = stack->samples > 0 ? all * stack->samples_old / stack->samples : 0;
+        ASSERT(engine->guessed_count < RUN_STACKS_MAX);
+        engine->guessed[engine->guessed_count++] = (struct guessed_stack){
+            .range = stack->range, .bucket = stack->bucket, .guesses = {all, wrong}};
     }
 }
 
 void engine_load_runs(struct engine *engine)
 {
     ASSERT(engine->sealed.memtable == NULL);
+    struct run_totals before = engine->run_totals;
     engine->run_totals = runs_totals(engine->runs);
+    if (engine->run_totals.runs < before.runs) engine->deleted_passed = 0; /* a merge has ended */
     for (uint32_t range = 0; range <= engine->config.ranges; range++) {
         if (!engine->installing[range] || engine->wal == NULL)
             engine_load_counts(engine, (uint16_t)range);
@@ -136,11 +171,6 @@ void engine_runs_published(struct engine *engine)
 
 /* ---- checkpoints ---- */
 
-static bool is_short_of_room(const struct engine *engine)
-{
-    return atomic_load(&engine->checkpoint.room_short);
-}
-
 bool engine_has_runs(const struct engine *engine)
 {
     return engine->run_totals.runs > 0 || engine->run_totals.is_merging ||
@@ -150,6 +180,12 @@ bool engine_has_runs(const struct engine *engine)
 static bool must_drain(const struct engine *engine)
 {
     return engine->full || atomic_load(&engine->compaction.state) == COMPACTION_WAITS;
+}
+
+/* Scans have spent about as much on deleted keys as a merge would. */
+static bool slows_scans(const struct engine *engine)
+{
+    return engine->deleted_passed > engine->run_totals.entries;
 }
 
 static bool is_idle(const struct engine *engine)
@@ -162,18 +198,19 @@ bool engine_upkeep_is_due(const struct engine *engine)
 {
     if (!engine_has_runs(engine)) return false;
     bool counts = awaits_recount(engine);
-    if (engine_now_ns(engine) < engine->upkeep_due_ns && !(counts && !is_short_of_room(engine)))
+    if (engine_now_ns(engine) < engine->upkeep_due_ns &&
+        !(counts && !checkpoint_is_short(&engine->checkpoint)))
         return false;
     /* without writes there are no other checkpoints */
-    return counts || must_drain(engine) ||
+    return counts || must_drain(engine) || slows_scans(engine) ||
         (!engine->active.used && (is_idle(engine) || atomic_load(&engine->runs->has_garbage)));
 }
 
 void engine_plan_runs(struct engine *engine, struct checkpoint_job *job)
 {
     struct kv_stats stats = {0};
-    bool may_choose = engine->allows_runs && !is_short_of_room(engine) && !must_drain(engine) &&
-        memtable_count(job->memtable) >= engine->run_limits.batch_min;
+    bool may_choose = engine->allows_runs && !checkpoint_is_short(&engine->checkpoint) &&
+        !must_drain(engine) && memtable_count(job->memtable) >= engine->run_limits.batch_min;
     if (may_choose || engine_has_runs(engine)) engine->config.kv->stats(engine->kv, &stats);
     job->routing = (struct routing){.limits = &engine->run_limits,
         .may_choose = may_choose && stats.used_bytes >= engine->run_limits.store_min,
@@ -181,7 +218,8 @@ void engine_plan_runs(struct engine *engine, struct checkpoint_job *job)
     job->orders = (struct upkeep_orders){
         .entries = job->routing.may_choose ? memtable_count(job->memtable) : 0,
         .now_ms = engine->expired_until,
-        .drains = must_drain(engine) || is_short_of_room(engine) || is_idle(engine),
+        .drains = must_drain(engine) || checkpoint_is_short(&engine->checkpoint) ||
+            is_idle(engine) || slows_scans(engine),
         .counts = awaits_recount(engine),
         .counted_bucket = engine->counted_bucket};
     /* in a store that fits the page cache, a lookup costs little */
@@ -210,5 +248,6 @@ void engine_run_stats(struct engine *engine, struct engine_stats *stats)
     stats->run_bytes = totals.bytes;
     stats->run_index_bytes = totals.index_bytes;
     stats->merged = atomic_load(&engine->checkpoint.upkeep.merged);
-    stats->merge_backlog = upkeep_excess(&engine->run_limits, &totals, engine->keys_below_runs);
+    stats->merge_backlog =
+        upkeep_excess(&engine->checkpoint.upkeep, &totals, engine->keys_below_runs);
 }

@@ -122,9 +122,10 @@ struct kv_skim {
     int64_t now_ms; /* but not those that have expired by then */
     uint32_t unwanted_types; /* nor those of these types: a bit for each */
     /* The caller stops at the first key beyond the bucket that it seeks, which may be wrong. It also accepts ERR_AGAIN
-     * from a move: the cursor has passed many deleted keys, of which it gives the last, and can go on. */
+     * from a move: the cursor has passed KV_DELETED_MAX deleted keys, gives one more, and can go on. */
     bool is_for_bucket;
 };
+enum { KV_DELETED_MAX = 16 }; /* about the work of listing a key */
 
 struct kv_ops {
     const char *name;
@@ -160,6 +161,9 @@ struct kv_ops {
      * a place to start a walk: it may be cut short, outside of these bounds or empty. `gate` may be NULL. */
     struct bytes (*random_key)(struct kv_read *read, uint16_t range, struct bytes low,
         struct bytes high, struct prng *prng, const struct kv_gate *gate);
+    /* Returns the share, from 0 to 1, of a bucket's leaves that do not follow their predecessor in the file. It samples
+     * the branches. NULL: the store has no leaves. */
+    double (*scatter)(struct kv_read *read, uint16_t range, uint16_t bucket);
     /* For a gate: touching this address would not wait for the disk, as far as is known. */
     bool (*is_in_memory)(const void *at);
     /* Starts to read the extent into the page cache; with `waits`, waits for that read. Any thread may call it. */
@@ -284,9 +288,9 @@ struct kv_ops {
      * crash at any moment changes nothing. What was reserved may be gone: reserve() again at the end. ERR_UNSUPPORTED:
      * this file system cannot. NULL: there is nothing to give back. */
     enum err (*give_back)(struct kv *kv, uint64_t *place, uint64_t most, uint64_t *given_out);
-    /* Any thread: a write transaction has met damaged pages. The store takes no more writes, and its
-     * next open returns ERR_CORRUPT. NULL: there is no such damage here. */
-    bool (*is_condemned)(const struct kv *kv);
+    /* Any thread: why the store takes no more writes, or OK. ERR_UNREADABLE: a write transaction has met damaged pages,
+     * and the next open returns ERR_CORRUPT. ERR_IO: the whole disk has failed. NULL: neither happens here. */
+    enum err (*failure)(const struct kv *kv);
 };
 
 extern const struct kv_ops kv_lmdb;

@@ -1038,6 +1038,7 @@ const struct kv_ops kv_lmdb = {
     .clear = lmdb_clear,
     .range_reset = lmdb_range_reset,
     .repack = lmdb_repack,
+    .scatter = lmdb_scatter,
     .block_put = lmdb_block_put,
     .block_del = lmdb_block_del,
     .meta_put = lmdb_meta_put,
@@ -1050,5 +1051,5 @@ const struct kv_ops kv_lmdb = {
     .reserve = lmdb_reserve,
     .release = lmdb_release,
     .give_back = lmdb_give_back,
-    .is_condemned = lmdb_is_condemned,
+    .failure = lmdb_failure,
 };

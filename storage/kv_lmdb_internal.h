@@ -120,7 +120,7 @@ struct kv {
     bool read_only;
     int folder_fd, file, direct_file;
     char *folder;
-    atomic_bool condemned;
+    _Atomic enum err failure;
     atomic_bool *
         unreadable; /* by range id, then OTHERS: has pages that cannot be read, and that was said */
     pthread_mutex_t
@@ -236,6 +236,7 @@ void lmdb_probe(struct kv_read *read, uint32_t tree, struct bytes from, uint64_t
     const struct kv_gate *gate);
 struct bytes lmdb_random_key(struct kv_read *read, uint16_t range, struct bytes low,
     struct bytes high, struct prng *prng, const struct kv_gate *gate);
+double lmdb_scatter(struct kv_read *read, uint16_t range, uint16_t bucket);
 int lmdb_direct_file(const struct kv *kv);
 void lmdb_fetch(const struct kv *kv, struct kv_extent extent, bool waits);
 bool lmdb_has_waited(struct kv_read *read);
@@ -371,7 +372,7 @@ void lmdb_defer_expiry(struct kv_write *write, struct buffer *changes);
 enum err lmdb_change_expiry(struct kv_write *write, struct kv_expiry expiry, bool adds);
 enum err lmdb_commit(struct kv_write *write);
 void lmdb_abort(struct kv_write *write);
-bool lmdb_is_condemned(const struct kv *kv);
+enum err lmdb_failure(const struct kv *kv);
 /* Bytes that the folder's file system has left; 0 if it does not say. */
 uint64_t lmdb_disk_free(const struct kv *kv);
 /* Allocates the first page of the lock file, which LMDB writes through a map, where a full disk raises SIGBUS. The

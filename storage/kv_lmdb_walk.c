@@ -2,6 +2,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/prng.h"
 #include "storage/kv_lmdb_internal.h"
 
 /* Where a walk goes on: LMDB has no call for that, but the branches above a page say it.
@@ -159,6 +160,47 @@ struct bytes lmdb_random_key(struct kv_read *read, uint16_t range, struct bytes 
         : bytes_of(NULL, 0);
     fault_guard_end(&guard);
     return key;
+}
+
+static const uint8_t *admit_branch(void *ctx, const struct kv_page *page)
+{
+    (void)ctx;
+    return page->kind == KV_BRANCH ? page->at : NULL;
+}
+
+/* Within a guarded section. */
+static double sample_scatter(
+    const struct lmdb_pages *pages, const struct lmdb_tree *tree, uint16_t bucket)
+{
+    enum { SAMPLES = 32, LEAVES = 9 };
+    uint8_t end[16];
+    struct prng prng;
+    uint64_t leaves[LEAVES], pairs = 0, apart = 0;
+    memset(end, UINT8_MAX, sizeof end);
+    store_u16_be(end, bucket);
+    prng_init(&prng, 1);
+    for (int i = 0; i < SAMPLES; i++) {
+        struct bytes key = lmdb_tree_random_key(pages, tree, bytes_of(end, sizeof bucket),
+            bytes_of(end, sizeof end), &prng, &(struct kv_gate){.admit = admit_branch});
+        size_t count = lmdb_tree_ahead(pages, tree, key, leaves, LEAVES);
+        for (size_t n = 1; n < count; n++, pairs++)
+            apart += leaves[n] != leaves[n - 1] + 1;
+    }
+    return pairs > 0 ? (double)apart / (double)pairs : 0;
+}
+
+double lmdb_scatter(struct kv_read *read, uint16_t range, uint16_t bucket)
+{
+    ASSERT(read->active);
+    struct lmdb_pages pages;
+    struct lmdb_tree tree;
+    struct fault_guard guard;
+    if (FAULT_CAUGHT(&guard)) return 0; /* the merge will meet the damage, and report it */
+    double share = tree_of(read->txn, read->kv, range, &pages, &tree) == MDB_SUCCESS
+        ? sample_scatter(&pages, &tree, bucket)
+        : 0;
+    fault_guard_end(&guard);
+    return share;
 }
 
 int lmdb_direct_file(const struct kv *kv)

@@ -46,17 +46,20 @@ void lmdb_abort(struct kv_write *write)
 void lmdb_condemn(struct kv *kv)
 {
     static const char sentence[] = "a damaged page of " FAULT_FILE " was met by a write\n";
-    if (atomic_exchange(&kv->condemned, true)) return;
+    if (lmdb_failure(kv) != OK) return;
     int mark = openat(kv->folder_fd, MARK_FILE, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    /* when the whole disk has failed, a page that cannot be read says nothing about the store */
+    bool has_disk = mark >= 0 || (errno != EIO && errno != EROFS);
+    atomic_store(&kv->failure, has_disk ? ERR_UNREADABLE : ERR_IO);
     if (mark < 0) return; /* it will be met again */
     (void)!write(mark, sentence, sizeof sentence - 1); /* that it is there says enough */
     (void)fsync(mark);
     close(mark);
 }
 
-bool lmdb_is_condemned(const struct kv *kv)
+enum err lmdb_failure(const struct kv *kv)
 {
-    return atomic_load(&kv->condemned);
+    return atomic_load(&kv->failure);
 }
 
 /* After a fault within LMDB's changes: see the head of this file. */

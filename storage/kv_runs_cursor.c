@@ -7,8 +7,6 @@
 
 /* A cursor over a range's tree and its runs. It opens the runs of a bucket when the walk comes to that bucket. */
 
-enum { DELETED_MAX = 16 }; /* about the work of listing a key */
-
 struct cursor {
     const struct kv_ops *ops;
     void *tree;
@@ -102,7 +100,7 @@ static enum err step(
         }
         const struct run_cursor *top = run_heap_top(&cursor->heap);
         *key_out = top->key;
-        if (top->stored.size == 0 && cursor->skim.is_for_bucket && deleted == DELETED_MAX)
+        if (top->stored.size == 0 && cursor->skim.is_for_bucket && deleted == KV_DELETED_MAX)
             return ERR_AGAIN;
         if (top->stored.size == 0) continue;
         if (kv_value_skim(&cursor->skim, top->stored, value_out)) return OK;

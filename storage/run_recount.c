@@ -36,8 +36,8 @@ static enum err count_batch(struct recount *recount, struct run_heap *heap, uint
     return OK;
 }
 
-enum err recount_read(struct recount *recount, struct kv_read *read, const struct run_stack *stack,
-    uint64_t most, uint64_t *done)
+enum err recount_read(
+    struct recount *recount, struct kv_read *read, const struct run_stack *stack, uint64_t most)
 {
     const struct run_set *set = runs_of(read);
     ASSERT(run_stack_is_guessed(stack));
@@ -57,7 +57,7 @@ enum err recount_read(struct recount *recount, struct kv_read *read, const struc
               bytes_of(recount->position, recount->position_size));
     while (err == OK && !recount->ends && heap.passed < most)
         err = count_batch(recount, &heap, most);
-    *done += heap.passed;
+    recount->passed = heap.passed;
     run_heap_deinit(&heap);
     return err;
 }

@@ -6,19 +6,20 @@
 #include "base/stored.h"
 
 enum {
-    TREE_PER_RUNS = 3, /* the trees have so many times the entries of the runs */
-    MEMTABLES_MAX = 3, /* of work in one checkpoint */
-    MEMTABLE_ENTRY = 160, /* bytes that an entry has more there than in a run */
-    WALKS_FROM =
-        16, /* a merge with more keys of the tree for each entry looks its keys up instead */
-    WALKED_PER_ENTRY = 4, /* entries of the tree that are as much work as one of a run */
-    DUE_SHARE =
-        32, /* of the keys: lists with more due entries cost more than a walk after a restart */
+    RUNS_PERCENT = 33, /* the runs may have this share of the entries of their trees */
+    SCATTERED_PERCENT = 67, /* or as many as the trees, if this share of the leaves is scattered */
+    MEMTABLES_MAX = 3, /* one checkpoint merges at most as many entries as three memtables hold */
+    MEMTABLE_ENTRY = 160, /* an entry takes so many bytes more in a memtable than in a run */
+    /* A merge reads the whole tree if that has at most so many keys for each entry of the runs. */
+    WALKS_FROM = 16,
+    WALKED_PER_ENTRY = 4, /* reading so many keys of the tree is as much work as merging one */
+    /* Expiry lists are stale when this share of the keys is due: a new leader visits those again. */
+    DUE_SHARE = 32,
     KEYS_PER_LIST = 1024,
-    DEEP_SHARE = 8, /* a checkpoint owes this share of a stack that is far too deep */
-    PAGES_PER_WEIGHT = 4, /* a merge step has a quarter of the pages of a checkpoint's step */
+    DEEP_SHARE = 8, /* a checkpoint must merge this share of a stack that is far too deep */
+    WEIGHT_PER_PAGE = 4, /* a merge step has a quarter of the pages of a checkpoint's step */
     COUNTS_PER_WEIGHT = 4,
-    COLLECTIONS_MAX = 64, /* steps of one checkpoint */
+    COLLECTIONS_MAX = 64, /* one checkpoint collects garbage in at most so many steps */
     WEIGHT_PER_BLOCK = 16,
 };
 
@@ -27,7 +28,7 @@ void upkeep_start(struct upkeep *upkeep, const struct upkeep_orders *orders)
     ASSERT(upkeep->step == UPKEEP_NONE);
     upkeep->orders = *orders;
     upkeep->is_planned = false;
-    upkeep->owed = upkeep->paid = upkeep->spent = upkeep->collections = 0;
+    upkeep->required = upkeep->done = upkeep->optional = upkeep->collections = 0;
     atomic_store(&upkeep->hurry, UPKEEP_HAS_TIME);
 }
 
@@ -38,7 +39,7 @@ void upkeep_deinit(struct upkeep *upkeep)
     merge_step_deinit(&upkeep->merge);
 }
 
-/* ---- what is owed ---- */
+/* ---- the required work ---- */
 
 static uint64_t entries_of(const struct run_stack *stack)
 {
@@ -51,17 +52,51 @@ static uint64_t tree_keys(const struct run_source *source, const struct run_stac
     return source->ops->count(source->read, stack->range, stack->bucket, &keys) == OK ? keys : 0;
 }
 
-/* An index stays in memory until its merge ends, so merges begin at three quarters of the limit. */
-uint64_t upkeep_excess(
-    const struct run_limits *limits, const struct run_totals *totals, uint64_t keys)
+/* Returns the first stack with guesses for whose exact count somebody waits. */
+static const struct run_stack *stack_to_count(
+    const struct upkeep *upkeep, const struct run_set *set)
 {
-    uint64_t most = limits->entries_min + keys / TREE_PER_RUNS,
+    uint16_t bucket = upkeep->orders.counted_bucket;
+    for (size_t i = 0; upkeep->orders.counts && set != NULL && i < set->stacks.count; i++) {
+        const struct run_stack *stack = &set->stacks.at[i];
+        if (run_stack_is_guessed(stack) &&
+            (bucket >= NODE_BUCKETS_MAX || stored_decode(stack->bucket).owner == bucket))
+            return stack;
+    }
+    return NULL;
+}
+
+/* An index stays in memory until its merge ends, so merges begin at three quarters of the limit. */
+uint64_t upkeep_excess(const struct upkeep *upkeep, const struct run_totals *totals, uint64_t keys)
+{
+    const struct run_limits *limits = upkeep->limits;
+    uint64_t percent = atomic_load(&upkeep->scatter_percent) * UINT64_C(100) / SCATTERED_PERCENT;
+    percent = percent < RUNS_PERCENT ? RUNS_PERCENT : percent < 100 ? percent : 100;
+    uint64_t most = limits->entries_min + keys * percent / 100,
              index_max = limits->index_max / 4 * 3;
     if (totals->index_bytes > index_max) {
         double fitting = (double)totals->entries * (double)index_max / (double)totals->index_bytes;
         if (fitting < (double)most) most = (uint64_t)fitting;
     }
     return totals->entries > most ? totals->entries - most : 0;
+}
+
+/* A merge needs a disk request for each scattered leaf, so it waits until it has more keys for each. The largest tree
+ * stands for all. */
+static void sample_scatter(struct upkeep *upkeep, const struct run_source *source)
+{
+    const struct run_set *set = runs_of(source->read);
+    const struct run_stack *largest = NULL;
+    uint64_t most = 0;
+    for (size_t i = 0; source->ops->scatter != NULL && set != NULL && i < set->stacks.count; i++) {
+        uint64_t keys = tree_keys(source, &set->stacks.at[i]);
+        if (keys <= most) continue;
+        largest = &set->stacks.at[i];
+        most = keys;
+    }
+    double share =
+        largest != NULL ? source->ops->scatter(source->read, largest->range, largest->bucket) : 0;
+    atomic_store(&upkeep->scatter_percent, (uint32_t)(100 * share));
 }
 
 static void plan(struct upkeep *upkeep, const struct run_source *source)
@@ -80,14 +115,18 @@ static void plan(struct upkeep *upkeep, const struct run_source *source)
         totals.index_bytes += upkeep->orders.entries * totals.index_bytes / totals.entries;
         totals.entries += upkeep->orders.entries;
     }
-    uint64_t excess = upkeep_excess(upkeep->limits, &totals, keys);
+    sample_scatter(upkeep, source);
+    uint64_t excess = upkeep_excess(upkeep, &totals, keys);
     uint64_t memtable = 1 + upkeep->limits->memtable_bytes / (MEMTABLE_ENTRY + entry_bytes);
     if (memtable < upkeep->orders.entries) memtable = upkeep->orders.entries;
     upkeep->budget = MEMTABLES_MAX * memtable;
     /* a merge frees its indexes only when it ends */
     if (totals.index_bytes > upkeep->limits->index_max) excess = totals.entries;
-    upkeep->owed = excess > deep ? excess : deep;
-    if (upkeep->owed > upkeep->budget) upkeep->owed = upkeep->budget;
+    upkeep->required_merges = excess > deep ? excess : deep;
+    if (upkeep->required_merges > upkeep->budget) upkeep->required_merges = upkeep->budget;
+    /* a recount must end although writers leave no time for optional work */
+    upkeep->required =
+        upkeep->required_merges + (stack_to_count(upkeep, set) != NULL ? memtable : 0);
     upkeep->is_planned = true;
 }
 
@@ -114,7 +153,7 @@ static const struct run_stack *choose_stack(
     if (set == NULL) return NULL;
     if (set->merge.through != 0) return run_set_stack(set, set->merge.range, set->merge.bucket);
     for (const struct run_stack *stack = set->stacks.at; stack < set->stacks.at + set->stacks.count;
-        stack++) {
+         stack++) {
         uint64_t keys = tree_keys(source, stack), entries = entries_of(stack);
         bool is_deep = stack->runs.count >= upkeep->limits->depth;
         bool is_empty =
@@ -129,17 +168,6 @@ static const struct run_stack *choose_stack(
         }
     }
     return best;
-}
-
-static const struct run_stack *first_guessed(const struct run_set *set, uint16_t bucket)
-{
-    for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
-        const struct run_stack *stack = &set->stacks.at[i];
-        if (run_stack_is_guessed(stack) &&
-            (bucket >= NODE_BUCKETS_MAX || stored_decode(stack->bucket).owner == bucket))
-            return stack;
-    }
-    return NULL;
 }
 
 /* ---- steps ---- */
@@ -183,7 +211,7 @@ static enum err read_merge(struct upkeep *upkeep, const struct run_source *sourc
                 has_stale_lists(upkeep, stack, keys));
     }
     uint64_t bytes =
-        (merge.walks ? 1 + weight / PAGES_PER_WEIGHT : weight) * upkeep->limits->page_bytes;
+        (merge.walks ? 1 + weight / WEIGHT_PER_PAGE : weight) * upkeep->limits->page_bytes;
     upkeep->step = UPKEEP_MERGES;
     if (!merge_ahead_take(&upkeep->ahead, set, &upkeep->merge))
         TRY(merge_step_read(&upkeep->merge, source->read, &merge, bytes, upkeep->orders.now_ms));
@@ -200,27 +228,28 @@ static enum err read_step(
     const struct run_set *set = runs_of(source->read);
     const struct run_stack *stack = NULL;
     if (!upkeep->is_planned) plan(upkeep, source);
-    upkeep->is_owed = true;
+    upkeep->is_required = true;
     if (atomic_load(&upkeep->runs->has_garbage) && upkeep->collections < COLLECTIONS_MAX) {
         TRY(find_garbage(upkeep, source, 1 + weight / WEIGHT_PER_BLOCK));
         if (upkeep->garbage.count > 0) upkeep->step = UPKEEP_COLLECTS;
         if (upkeep->garbage.count > 0) return OK;
     }
-    if (upkeep->paid < upkeep->owed && (stack = choose_stack(upkeep, source, true)) != NULL)
+    if (upkeep->done < upkeep->required_merges &&
+        (stack = choose_stack(upkeep, source, true)) != NULL)
         return read_merge(upkeep, source, stack, weight, is_short);
-    upkeep->owed = upkeep->paid;
-    upkeep->is_owed = false;
+    stack = stack_to_count(upkeep, set);
+    if (stack == NULL && upkeep->done < upkeep->required)
+        upkeep->required = upkeep->required_merges = upkeep->done; /* there is no more to do */
+    upkeep->is_required = upkeep->done < upkeep->required;
     bool has_time =
-        upkeep->spent < upkeep->budget && atomic_load(&upkeep->hurry) == UPKEEP_HAS_TIME;
-    /* a recount must outrun the writers, and a full disk needs every checkpoint to free something */
-    if (upkeep->orders.counts && (has_time || upkeep->spent < upkeep->budget / 2))
-        stack = first_guessed(set, upkeep->orders.counted_bucket);
+        upkeep->optional < upkeep->budget && atomic_load(&upkeep->hurry) == UPKEEP_HAS_TIME;
+    if (!upkeep->is_required && !has_time) stack = NULL;
     if (stack != NULL && !(run_set_is_merging(set, stack) && set->merge.through > stack->counted)) {
         upkeep->step = UPKEEP_COUNTS;
-        return recount_read(
-            &upkeep->recount, source->read, stack, weight * COUNTS_PER_WEIGHT, &upkeep->spent);
+        return recount_read(&upkeep->recount, source->read, stack, weight * COUNTS_PER_WEIGHT);
     }
-    if (stack == NULL && (has_time || (upkeep->orders.drains && upkeep->spent == 0)))
+    /* a full disk needs every checkpoint to free something */
+    if (stack == NULL && (has_time || (upkeep->orders.drains && upkeep->optional == 0)))
         stack = choose_stack(upkeep, source, upkeep->orders.drains);
     return stack != NULL ? read_merge(upkeep, source, stack, weight, is_short) : OK;
 }
@@ -259,9 +288,12 @@ void upkeep_outcome(struct upkeep *upkeep, bool is_committed)
         atomic_fetch_add(&upkeep->steps, 1);
         atomic_fetch_add(&upkeep->merged, merge->entries);
         upkeep->collections += upkeep->step == UPKEEP_COLLECTS;
-        upkeep->paid += merge->entries;
-        if (!upkeep->is_owed)
-            upkeep->spent += 1 + merge->entries + merge->walked / WALKED_PER_ENTRY;
+        uint64_t entries = upkeep->step == UPKEEP_COUNTS ? upkeep->recount.passed : merge->entries;
+        /* else a merge of few entries, as for stale lists, would have to end in this checkpoint */
+        uint64_t least = (merge->walked + WALKS_FROM - 1) / WALKS_FROM;
+        upkeep->done += entries > least ? entries : least;
+        if (!upkeep->is_required)
+            upkeep->optional += 1 + entries + merge->walked / WALKED_PER_ENTRY;
         if (merge->ends) atomic_store(&upkeep->runs->has_garbage, true);
     }
     if (upkeep->step != UPKEEP_MERGES || !is_committed) merge_ahead_drop(&upkeep->ahead);

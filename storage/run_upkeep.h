@@ -7,8 +7,9 @@
 
 /* The work on runs that a checkpoint does before it stores its memtable: merges, recounts and garbage collection.
  *
- * A checkpoint *owes* as much merging as keeps the runs within their limits, and at most that of three memtables.
- * That is part of its progress, so writers are paced by it. It does further work only until the owner needs it to end.
+ * A checkpoint is *required* to merge as much as keeps the runs within their limits, and at most three memtables. If a
+ * client waits for a count, it must also look up the keys of one memtable. This work is part of its progress, so
+ * writers are paced by it. It does *optional* work only until the owner needs it to end.
  *
  * The checkpoint's worker makes all calls and owns all fields, but for the atomic ones. */
 
@@ -21,7 +22,7 @@ struct upkeep_orders {
 };
 
 /* How urgent the end of the checkpoint is. */
-enum upkeep_hurry { UPKEEP_HAS_TIME, UPKEEP_YIELDS /* does only what it owes */, UPKEEP_STOPS };
+enum upkeep_hurry { UPKEEP_HAS_TIME, UPKEEP_YIELDS /* no optional work */, UPKEEP_STOPS };
 
 /* The owner sets the first three fields and zeroes the rest. */
 struct upkeep {
@@ -30,15 +31,18 @@ struct upkeep {
     struct merge_ahead ahead;
     _Atomic int hurry; /* enum upkeep_hurry */
     _Atomic uint64_t steps, merged; /* since the start of the process; entries of runs */
+    _Atomic uint32_t scatter_percent; /* kv_ops.scatter(), as of the last checkpoint */
 
     struct upkeep_orders orders;
     bool is_planned;
-    uint64_t owed, paid; /* entries of runs */
-    uint64_t budget, spent; /* all work, in entries */
+    /* Work is measured in entries of runs. */
+    uint64_t required, required_merges; /* the second comes first, and is part of the first */
+    uint64_t done;
+    uint64_t optional, budget; /* done so far, and its limit */
     uint32_t collections;
 
     enum { UPKEEP_NONE, UPKEEP_COLLECTS, UPKEEP_MERGES, UPKEEP_COUNTS } step;
-    bool is_owed; /* that step */
+    bool is_required; /* that step */
     ARRAY(uint64_t) garbage;
     struct merge_step merge;
     struct recount recount;
@@ -53,7 +57,6 @@ enum err upkeep_write(struct upkeep *upkeep, struct kv_write *write, bool is_sho
 void upkeep_outcome(struct upkeep *upkeep, bool is_committed);
 
 /* Returns the entries of runs that are beyond the limits. `keys` is the size of the trees below them. */
-uint64_t upkeep_excess(
-    const struct run_limits *limits, const struct run_totals *totals, uint64_t keys);
+uint64_t upkeep_excess(const struct upkeep *upkeep, const struct run_totals *totals, uint64_t keys);
 
 #endif

@@ -350,7 +350,7 @@ enum err node_poll(struct node *node)
     if (!node->host.failed) receive_poll(node);
     if (!node->host.failed) tell_tickets(node);
     if (node->membership.refused) return ERR_PERMISSION;
-    if (err == ERR_UNREADABLE) return err;
+    if (err == ERR_UNREADABLE || err == ERR_IO) return err;
     return node->host.failed ? ERR_POISONED : OK;
 }
 

@@ -148,7 +148,8 @@ void node_turn_begin(struct node *node);
 void node_turn_end(struct node *node, bool alone);
 /* The same, but frames and WAL records stay in their buffers. Another turn must follow at once. */
 void node_turn_end_buffered(struct node *node);
-/* Takes in what log, checkpoint and network have. */
+/* Takes in what log, checkpoint and network have. After an error the process must end: ERR_UNREADABLE for a damaged
+ * store, ERR_IO for a failed disk, ERR_PERMISSION if the cluster refuses the node, else ERR_POISONED. */
 enum err node_poll(struct node *node) MUST_CHECK;
 /* ERR_PERMISSION from node_poll(): the cluster does not want this process. One sentence says why. */
 const char *node_refusal(const struct node *node);

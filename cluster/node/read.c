@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
+#include "base/progress.h"
 #include "cluster/node/node_internal.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/regroup.h"
@@ -386,7 +387,11 @@ static void sift_down(struct page_source **heap, size_t count, size_t at)
 /* the source's next key that still has the prefix; false at its end */
 static bool source_next(struct page_source *source, struct bytes prefix, enum err *failed)
 {
-    source->err = engine_cursor_next(source->cursor, &source->key, &source->value);
+    for (size_t deleted = 0;; progress_count(deleted++)) {
+        source->err = engine_cursor_next(source->cursor, &source->key, &source->value);
+        if (source->err != ERR_AGAIN) break;
+        if (!bytes_have_prefix(source->key, prefix)) return false;
+    }
     if (source->err != OK && source->err != ERR_CORRUPT) {
         if (source->err != ERR_NOT_FOUND) *failed = source->err;
         return false;
@@ -521,7 +526,7 @@ uint64_t node_estimate(struct node *node, uint16_t only_range, uint16_t bucket, 
     uint32_t last = only_range == 0 ? node->config.ranges : only_range;
     uint64_t wrong = 0;
     for (uint32_t range = first; range <= last && count > 0; range++)
-        wrong += engine_wrong_guesses(node->host.engine, (uint16_t)range, stored);
+        wrong += engine_guesses(node->host.engine, (uint16_t)range, stored).wrong;
     return count > wrong ? count - wrong : count > 0;
 }
 

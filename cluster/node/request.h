@@ -29,6 +29,9 @@ struct node_reruns {
     uint32_t counted; /* of an EXEC: its commands that are in the statistics already */
     /* of a value that it has found no room for, which its arguments do not show */
     size_t write_size;
+    /* A script has needed the exact number of keys of this bucket, or of NODE_ALL_BUCKETS. */
+    bool needs_count;
+    uint16_t count_bucket;
     /* The RPC has begun to fetch a leaderless bucket's records from the other replicas. */
     bool has_fetched;
 };

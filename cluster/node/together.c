@@ -135,13 +135,9 @@ enum err node_bucket_vouch(struct node *node, uint16_t range, uint16_t bucket, u
 {
     TRY(node_range_vouch(node, range, closing));
     uint64_t keys = node_count(node, NODE_PENDING, range, bucket);
-    /* a bucket that is far from empty need not stay closed until it is counted */
-    if (keys > 0) {
-        return node_estimate(node, range, bucket, keys) > keys / 2 ||
-                node_counted_keys(node, bucket)
-            ? ERR_EXISTS
-            : ERR_AGAIN;
-    }
+    uint16_t stored = node_stored_bucket(node, range, bucket);
+    if (keys > engine_guesses(node->host.engine, range, stored).all) return ERR_EXISTS;
+    if (keys > 0) return node_counted_keys(node, bucket) ? ERR_EXISTS : ERR_AGAIN;
     /* parts that nobody sweeps are of a restore, which brings their keys last */
     if (node_count(node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket) > 0 &&
         node_count(node, NODE_PENDING, range, NODE_CHORE_BUCKETS + bucket) == 0)

@@ -322,12 +322,14 @@ static enum err add_committed(struct slice *slice, uint32_t limit, uint8_t *room
     struct engine_cursor *cursor;
     struct bytes from = effect_stored_key(room, slice->bucket, slice->from), stored;
     enum err err;
-    TRY(engine_cursor_open(slice->node->host.engine, slice->group->id, from, false, &cursor));
+    TRY(engine_cursor_open_keys(
+        slice->node->host.engine, slice->group->id, from, false, NULL, &cursor));
     for (size_t bytes = 0; slice->err == OK; limit--) {
         struct value value = {0};
         err = engine_cursor_next(cursor, &stored, &value);
-        if (err != OK && err != ERR_CORRUPT && err != ERR_NOT_FOUND) slice->err = err;
-        if ((err != OK && err != ERR_CORRUPT) || load_u16_be(stored.at) != slice->bucket) break;
+        bool has_key = err == OK || err == ERR_CORRUPT || err == ERR_AGAIN;
+        if (!has_key && err != ERR_NOT_FOUND) slice->err = err;
+        if (!has_key || load_u16_be(stored.at) != slice->bucket) break;
         struct bytes key = bytes_skip(stored, 2);
         bool is_expiry =
             slice->record->stage == USE_FIELD_EXPIRIES && key.size == FIELD_EXPIRY_KEY_SIZE;
@@ -338,6 +340,7 @@ static enum err add_committed(struct slice *slice, uint32_t limit, uint8_t *room
             slice->ends = false;
             break;
         }
+        if (err == ERR_AGAIN) continue; /* a deleted key */
         if (is_expiry) memcpy(found->expiries[found->expiry_count++], key.at, key.size);
         struct quota_amount amount = {{1, 0}};
         if (err != OK) value.bytes.size = 0;

@@ -372,9 +372,19 @@ static struct plan check_counted(const struct call *call, const struct needs *ne
     uint32_t own = call->command->flags;
     bool is_report = (own & COMMAND_READ) == 0 && (needs->flags & COMMAND_KEYSPACE) == 0;
     uint16_t bucket = (own & COMMAND_KEYSPACE) != 0 ? call->bucket : NODE_ALL_BUCKETS;
-    return plan_wait_if(
-        !(is_report ? node_counted_roughly(call->node) : node_counted_keys(call->node, bucket)),
-        RETRY_TIME);
+    if (is_report) return plan_wait_if(!node_counted_roughly(call->node), RETRY_TIME);
+    if (node_counted_keys(call->node, bucket)) return plan_of(PLAN_PASS);
+    call->client->reruns.needs_count = true;
+    call->client->reruns.count_bucket = bucket;
+    return plan_wait(RETRY_TIME);
+}
+
+/* Else a script would run in every turn, only to find again that it must wait. */
+static bool awaits_count(const struct call *call, const struct origin *origin)
+{
+    const struct node_reruns *reruns = &call->client->reruns;
+    return reruns->needs_count && origin->kind != FROM_SCRIPT &&
+        !node_counted_keys(call->node, reruns->count_bucket);
 }
 
 /* Checks that this node has all that it needs for its own part of a plan. */
@@ -392,6 +402,7 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
         if (call->command->hooks != NULL ||
             command_has(call->command, COMMAND_WRAPS | COMMAND_EXEC))
             PLAN_TRY(dispatch_prepare(call));
+        PLAN_TRY(plan_wait_if(awaits_count(call, origin), RETRY_TIME));
         if ((needs->flags & COMMAND_COUNTS) != 0) PLAN_TRY(check_counted(call, needs));
         if (origin->leased != NULL) PLAN_TRY(acquire_lease(call, origin));
     }

@@ -646,6 +646,8 @@ static bool note_wait(struct context *context)
     const struct op_client *client = &context->client;
     execution->reruns.counted = client->reruns.counted;
     execution->reruns.write_size = client->reruns.write_size;
+    execution->reruns.needs_count = client->reruns.needs_count;
+    execution->reruns.count_bucket = client->reruns.count_bucket;
     if (client->disk_read != 0) {
         execution->awaits = node_awaits_read(client->disk_read);
         execution->reruns.disk_waits = client->reruns.disk_waits + 1;

@@ -20,7 +20,6 @@ from storage.runs import ARGS, crash_in_a_merge, stop_and_verify, with_runs  # n
 
 TEST_LABELS = ["spread"]
 
-EXIT_DAMAGE = 3
 CUTS = int(os.environ.get("CUTS") or (60 if os.environ.get("DURAMEN_LONG") else 12))
 
 
@@ -58,7 +57,6 @@ def test_power_cuts_during_merges_lose_nothing():
             keys = with_runs(node.client())
             for _ in range(CUTS // 3):
                 keys.delete(node.client(), 1000)
-                node.expected_codes.add(EXIT_DAMAGE)  # a checkpoint may be the first to find the disk gone
                 crash_in_a_merge(node, keys, lambda: (disk.cut(node), node.kill9()))
                 disk.unmount()
                 disk.mount()

@@ -228,9 +228,9 @@ Test(kv_damage, a_write_does_not_touch_a_damaged_page)
     /* LMDB would write a new entry there, far behind its copy of the page */
     poke_u16(&store, leaf + UPPER, 0xf000);
     cr_assert_eq(put(&store, 1, 10, 20), OK);
-    cr_assert_not(kv_lmdb.is_condemned(store.kv));
+    cr_assert_eq(kv_lmdb.failure(store.kv), OK);
     cr_assert_eq(put(&store, 1, 2500, 2501), ERR_UNREADABLE);
-    cr_assert(kv_lmdb.is_condemned(store.kv));
+    cr_assert_eq(kv_lmdb.failure(store.kv), ERR_UNREADABLE);
     kv_lmdb.close(store.kv);
     store.kv = NULL;
     cr_assert_eq(try_open(&store), ERR_CORRUPT, "the next process hears of it, too");

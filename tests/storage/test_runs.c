@@ -73,10 +73,12 @@ static struct engine_stats stats(void)
 static void merge_all(void)
 {
     cr_assert_eq(engine_compact(store.engine), OK);
-    for (int turns = 0; stats().compacting; turns++) {
+    for (int turns = 0; engine_has_runs(store.engine); turns++) {
         cr_assert_lt(turns, TURNS_MAX);
         turn();
     }
+    for (; stats().compacting; turn())
+        usleep(1000); /* the thread that gives the space back gets only idle CPU time */
     cr_assert_eq(stats().runs, 0);
 }
 
@@ -392,6 +394,102 @@ Test(runs, keys_expire_from_a_run_and_after_its_merge)
     cr_assert_gt(expire(1000 + 799), 0);
 }
 
+Test(runs, a_flush_makes_the_count_exact_before_its_checkpoint)
+{
+    make_run(0);
+    cr_assert_eq(engine_guesses(store.engine, 1, 0).all, keys / STRIDE);
+    cr_assert_not(engine_count_runs(store.engine, 0));
+    flush(0);
+    cr_assert(engine_count_runs(store.engine, 0) && engine_count(store.engine, 0) == 0);
+}
+
+static bool count_key(void *count, struct bytes key, const struct value *value)
+{
+    (void)key;
+    *(unsigned *)count += value != NULL;
+    return true;
+}
+
+Test(runs, scans_that_pass_many_deleted_keys_get_them_merged)
+{
+    enum { DELETED = 100, TURNS = 100 };
+    keys = 800;
+    store.tiny_runs = true;
+    restart();
+    store.engine->run_limits.idle_ms = UINT32_MAX;
+    for (unsigned number = 0; number < keys; number++) {
+        model[number] = (struct model_key){.size = 1500}; /* two to a leaf, so all look scattered */
+        change(number, EFFECT_PUT, bytes_for(&model[number]));
+    }
+    harness_checkpoint(&store);
+    for (unsigned number = 0; number < DELETED; number++)
+        delete_key(number);
+    harness_checkpoint(&store);
+    for (int scans = 0; scans < 2; scans++) {
+        unsigned count = 0;
+        for (int turns = 0; turns < TURNS; turns++)
+            turn();
+        cr_assert_eq(stats().runs, 1);
+        cr_assert_eq(
+            engine_scan_keys(store.engine, 1, key_of(0), false, NULL, count_key, &count), OK);
+        cr_assert_eq(count, keys - DELETED);
+        engine_read_done(store.engine);
+    }
+    store.engine->upkeep_due_ns = 0; /* the pause after a checkpoint that had nothing to merge */
+    for (int turns = 0; stats().runs > 0; turns++) {
+        cr_assert_lt(turns, TURNS_MAX);
+        turn();
+    }
+}
+
+/* Returns the steps of merges and recounts in a checkpoint that has no time for optional ones. */
+static uint64_t required_steps(void)
+{
+    struct upkeep *upkeep = &store.engine->checkpoint.upkeep;
+    uint64_t before = atomic_load(&upkeep->steps);
+    cr_assert_eq(engine_seal(store.engine), OK);
+    atomic_store(&upkeep->hurry, UPKEEP_YIELDS);
+    while (store.engine->checkpoint.state == CHECKPOINT_RUNNING)
+        (void)engine_checkpoint_step(store.engine);
+    uint64_t steps = atomic_load(&upkeep->steps) - before;
+    cr_assert(checkpoint_collect(&store.engine->checkpoint));
+    engine_publish(store.engine);
+    return steps;
+}
+
+Test(runs, a_required_merge_of_few_keys_does_not_walk_the_whole_tree_at_once)
+{
+    bool is_handed_out[KEYS_MAX];
+    keys = KEYS_MAX;
+    store.tiny_runs = true;
+    restart();
+    store.engine->run_limits.idle_ms = UINT32_MAX;
+    put_every(0, 1, SIZE);
+    for (unsigned number = 0; number < keys; number += STRIDE + 1)
+        put(number, SIZE, 1000);
+    harness_checkpoint(&store);
+    merge_all();
+    /* the lists are stale now, so the next merge walks the tree, whose last keys the runs have */
+    (void)engine_expired(store.engine, 2000, 1, note_expired, is_handed_out);
+    engine_read_done(store.engine);
+    for (int turns = 0; !runs_totals(store.engine->runs).is_merging; turns++) {
+        cr_assert_lt(turns, 10, "the merge has ended in one checkpoint");
+        for (unsigned number = keys - 3; number < keys; number++)
+            put(number, SIZE, 0);
+        cr_assert_leq(required_steps(), 10, "the whole tree takes about 300");
+    }
+}
+
+Test(runs, a_recount_ends_without_optional_work_and_is_part_of_the_progress)
+{
+    make_run(0);
+    for (int turns = 0; !engine_count_runs(store.engine, 0); turns++) {
+        cr_assert_lt(turns, 10);
+        put(0, SIZE, 0);
+        cr_assert(required_steps() > 0 && store.engine->checkpoint.upkeep.optional == 0);
+    }
+}
+
 /* ---- damage ---- */
 
 static const uint8_t *note_offset(void *ctx, const struct kv_page *page)
@@ -595,6 +693,33 @@ Test(runs, a_store_below_its_memory_makes_no_run)
     load_in_order((size_t)8 * MEMORY);
     put_every(0, SCATTERED, SIZE);
     cr_assert_not(has_had_runs());
+}
+
+/* Returns the most entries that the runs have while they get three times the keys of their tree. */
+static uint64_t peak_of_runs(void)
+{
+    uint64_t peak = 0;
+    for (unsigned run = 0; run < 3 * SCATTERED; run++) {
+        put_every(run % SCATTERED, SCATTERED, 4 * SIZE);
+        uint64_t entries = runs_totals(store.engine->runs).entries;
+        if (entries > peak) peak = entries;
+    }
+    return peak;
+}
+
+Test(runs, a_tree_whose_leaves_are_scattered_is_merged_less_often)
+{
+    load_in_order(MEMORY);
+    cr_assert_lt(peak_of_runs(), keys / 2);
+    merge_all();
+    store.engine->allows_runs = false;
+    for (unsigned written = 1; written <= keys / 2; written++) {
+        put((unsigned)prng_below(&prng, keys), 4 * SIZE, 0);
+        if (written % 10 == 0) harness_checkpoint(&store);
+    }
+    engine_allow_runs(store.engine);
+    cr_assert_gt(peak_of_runs(), (uint64_t)keys / 4 * 3);
+    cr_assert_eq(unreadable_keys() + findings(), 0);
 }
 
 /* The bounds of pages are long here, so this limit is reached before that of a third of the tree. */

@@ -2,6 +2,7 @@
 """A store that is larger than --memory gets sorted runs. Clients and operators see the same keys as without them."""
 
 import contextlib
+import itertools
 import os
 import random
 import sys
@@ -193,6 +194,23 @@ def test_compact_merges_the_runs_and_gives_their_space_back() -> None:
 
 
 @labels("long")
+def test_a_long_script_sees_one_state_while_a_merge_goes_on() -> None:
+    script = """local first, began = redis.call('mget', unpack(KEYS)), os.clock()
+        while os.clock() - began < 2 do
+            for i, value in ipairs(redis.call('mget', unpack(KEYS))) do assert(value == first[i]) end
+            assert(redis.call('exists', redis.call('randomkey')) == 1)
+        end
+        return redis.call('dbsize')"""
+    with Node(args=ARGS) as node:
+        keys = with_runs(node.client())
+        keys.delete(node.client(), 1000)
+        keys.scatter_until(node.client(), "merged_entries")
+        check(node.client(60).must("EVAL", script, BATCH, *keys.chance.sample(sorted(keys.values), BATCH)) == len(keys.values))
+        keys.compare(node.client())
+        stop_and_verify(node)
+
+
+@labels("long")
 def test_a_new_replica_gets_the_keys_of_runs() -> None:
     with Cluster(3, ranges=2, args=CLUSTER_ARGS) as cluster:
         keys = with_runs(cluster.client())
@@ -224,13 +242,14 @@ def test_dbsize_is_exact_where_checkpoints_guess() -> None:
         leader = cluster.leader_of("k0000000")
         follower = next(node for node in cluster if node is not leader)
         keys = with_runs(leader.client(), LIMIT * 5 // 8 // SIZE)
-        for node in follower, leader:
+        script = ("EVAL", "return redis.call('dbsize')", 0)
+        for node, command in itertools.product((follower, leader), (("DBSIZE",), script)):
             stop_and_verify(leader)  # it forgets that somebody has wanted counts
             leader.start()
             cluster.settle()
             for _ in range(4):
                 keys.scatter_until(leader.client(), "sorted_runs")
-            check(node.client().must("DBSIZE") == len(keys.values), node.name)
+            check(node.client().must(*command) == len(keys.values), node.name, command)
         keys.compare(follower.client())
 
 
