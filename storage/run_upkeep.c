@@ -66,13 +66,18 @@ static const struct run_stack *stack_to_count(
     return NULL;
 }
 
+/* A merge needs a disk request for each scattered leaf, so it waits until it has more keys for each. */
+static uint64_t runs_percent(const struct upkeep *upkeep)
+{
+    uint64_t percent = atomic_load(&upkeep->scatter_percent) * UINT64_C(100) / SCATTERED_PERCENT;
+    return percent < RUNS_PERCENT ? RUNS_PERCENT : percent < 100 ? percent : 100;
+}
+
 /* An index stays in memory until its merge ends, so merges begin at three quarters of the limit. */
 uint64_t upkeep_excess(const struct upkeep *upkeep, const struct run_totals *totals, uint64_t keys)
 {
     const struct run_limits *limits = upkeep->limits;
-    uint64_t percent = atomic_load(&upkeep->scatter_percent) * UINT64_C(100) / SCATTERED_PERCENT;
-    percent = percent < RUNS_PERCENT ? RUNS_PERCENT : percent < 100 ? percent : 100;
-    uint64_t most = limits->entries_min + keys * percent / 100,
+    uint64_t most = limits->entries_min + keys * runs_percent(upkeep) / 100,
              index_max = limits->index_max / 4 * 3;
     if (totals->index_bytes > index_max) {
         double fitting = (double)totals->entries * (double)index_max / (double)totals->index_bytes;
@@ -81,8 +86,7 @@ uint64_t upkeep_excess(const struct upkeep *upkeep, const struct run_totals *tot
     return totals->entries > most ? totals->entries - most : 0;
 }
 
-/* A merge needs a disk request for each scattered leaf, so it waits until it has more keys for each. The largest tree
- * stands for all. */
+/* The largest tree stands for all. */
 static void sample_scatter(struct upkeep *upkeep, const struct run_source *source)
 {
     const struct run_set *set = runs_of(source->read);
@@ -210,8 +214,9 @@ static enum err read_merge(struct upkeep *upkeep, const struct run_source *sourc
             is_short || entries_of(stack) * WALKS_FROM >= keys ||
                 has_stale_lists(upkeep, stack, keys));
     }
-    uint64_t bytes =
-        (merge.walks ? 1 + weight / WEIGHT_PER_PAGE : weight) * upkeep->limits->page_bytes;
+    /* the WAL's fsync waits behind the requests of a step, so a step of scattered leaves is smaller */
+    uint64_t pages = 1 + weight / WEIGHT_PER_PAGE * RUNS_PERCENT / runs_percent(upkeep);
+    uint64_t bytes = (merge.walks ? pages : weight) * upkeep->limits->page_bytes;
     upkeep->step = UPKEEP_MERGES;
     if (!merge_ahead_take(&upkeep->ahead, set, &upkeep->merge))
         TRY(merge_step_read(&upkeep->merge, source->read, &merge, bytes, upkeep->orders.now_ms));

@@ -695,14 +695,13 @@ Test(runs, a_store_below_its_memory_makes_no_run)
     cr_assert_not(has_had_runs());
 }
 
-/* Returns the most entries that the runs have while they get three times the keys of their tree. */
+/* Adds runs until a merge begins, and returns the entries that they had then. */
 static uint64_t peak_of_runs(void)
 {
-    uint64_t peak = 0;
-    for (unsigned run = 0; run < 3 * SCATTERED; run++) {
+    uint64_t peak = 0, merged = stats().merged;
+    for (unsigned run = 0; stats().merged == merged; run++) {
+        peak = runs_totals(store.engine->runs).entries;
         put_every(run % SCATTERED, SCATTERED, 4 * SIZE);
-        uint64_t entries = runs_totals(store.engine->runs).entries;
-        if (entries > peak) peak = entries;
     }
     return peak;
 }
