@@ -453,7 +453,7 @@ static void metrics_cluster(struct buffer *out, struct server *server)
         stats.table_copies);
     counter(out, "snapshots_sent_total", "Snapshots sent.", stats.snapshots_sent);
     counter(out, "snapshots_received_total", "Snapshots installed.", stats.snapshots_received);
-    counter(out, "snapshot_bytes_total", "Bytes of snapshots, both ways.", stats.snapshot_bytes);
+    counter(out, "snapshot_bytes_total", "Bytes of snapshots sent.", stats.snapshot_bytes);
     counter(out, "divergences_total", "Replicas whose data was found to differ from the others.",
         stats.divergences);
     counter(out, "repairs_total",
