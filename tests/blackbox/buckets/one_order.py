@@ -192,6 +192,7 @@ def transact(node: Node, seconds: float, until=lambda: False) -> set[str | None]
     return leaders
 
 
+@labels("long")
 def test_the_leader_goes_to_its_clients() -> None:
     with Cluster(3, ranges=1) as cluster:
         follower = next(node for node in cluster if node.name != leader_name(node))
@@ -258,6 +259,7 @@ def test_status_advises_spreading_while_there_is_room() -> None:
         check("SPREAD" not in notes(cluster[0]) and client.must("DBSIZE") == 2000)
 
 
+@labels("long")
 def test_the_simulator_finds_the_lost_order_of_a_spread_bucket() -> None:
     words = "sim", "--scenario", "order", "--seed", 1, "--ticks", 1000
     done = run(*words, "--spread")

@@ -16,7 +16,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import private  # noqa: E402
-from lib import DURAMEN, Node, check, main, own_environment, run, skip, temp_folder  # noqa: E402
+from lib import DURAMEN, Node, check, labels, main, own_environment, run, skip, temp_folder  # noqa: E402
 
 SMALL = "--ranges 2 --log-bytes 256MiB --memory 16MiB"
 SERVE = "serve --listen 0 --http 0 --peer 0 " + SMALL
@@ -267,6 +267,7 @@ def make_all(mistakes, addresses, environment):
     check(not flaws, "%d answers are wrong:\n%s\n" % (len(flaws), "\n".join(flaws)))
 
 
+@labels("long")
 def test_each_mistake_gets_one_sentence():
     commands = re.findall(r"^ +([a-z]+)\) words=", run("completion", "bash").out, re.M)
     check(commands and not set(commands) - {line.split()[0] for line, *_ in MISTAKES}, "a command has no mistake", commands)

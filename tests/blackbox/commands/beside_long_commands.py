@@ -161,6 +161,7 @@ def test_the_waiters_of_a_busy_follower_keep_their_place_unless_they_leave() -> 
             check([first.read()[1], second.read()[1], producer.must("RPOP", "jobs")] == [b"1", b"2", b"3"])
 
 
+@labels("long")
 def test_a_new_pop_does_not_wait_for_a_busy_follower() -> None:
     """Its client might give up meanwhile, and the job would be lost."""
     with Cluster(args=KEEP_LEADER) as cluster:
@@ -366,6 +367,7 @@ def test_a_stopping_leader_leaves_a_forwarded_script_to_the_next() -> None:
     check(reply == 1, reply)
 
 
+@labels("long")
 def test_a_stopping_leader_leaves_a_forwarded_transaction_to_the_next() -> None:
     reply = stop_the_leader_under(("MULTI",), ("INCR", "runs"), SLOW_INCR, ("EXEC",))
     check(reply == [1, 2], reply)
@@ -421,6 +423,7 @@ def test_executables_leases_and_users_outlast_a_long_script() -> None:
         check(holder.read() == "OK")
 
 
+@labels("long")
 def test_a_listing_through_a_follower_says_that_the_leader_is_busy() -> None:
     with Cluster(args=[*KEEP_LEADER, "--busy-reply-threshold", "100"]) as cluster:
         leader, near, _ = roles(cluster)

@@ -218,6 +218,7 @@ def test_a_pipeline_of_large_reads_waits_for_its_own_replies():
         check([len(reply) // MB for reply in replies] == [24] * 2 + [7] * 10 + [24])
 
 
+@labels("long")
 def test_a_bitmap_larger_than_an_argument_is_imported():
     dump, reads = f"{temp_folder()}/dump.rdb", [("STRLEN", "k"), ("BITCOUNT", "k"), ("BITPOS", "k", 1, 9), ("PEXPIRETIME", "k")]
     with Node(args=["--client-memory", "48MiB"]) as node, node.client() as client:
@@ -240,6 +241,7 @@ def test_a_transaction_of_many_keys_leaves_all_members_alive():
         check([node.stderr().count("state=suspect") for node in cluster] == suspicions, "a busy member was suspected")
 
 
+@labels("long")
 def test_a_cursor_survives_other_scans():
     with Node() as node, node.client() as slow, node.client() as fast:
         fast.must("MSET", *(word for i in range(20000) for word in (i, 1)))

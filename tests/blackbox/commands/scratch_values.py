@@ -183,6 +183,7 @@ def test_a_script_runs_once_unless_a_result_needs_a_build():
         verify(node)
 
 
+@labels("long")
 def test_a_few_small_results_over_the_limit_get_builds():
     commands = [("SUNIONSTORE", f"a{i}", "two") for i in range(24)]
     with Node(args=SMALL) as node, node.client() as client:

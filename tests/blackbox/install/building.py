@@ -8,7 +8,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import SOURCE, check, main, temp_folder  # noqa: E402
+from lib import SOURCE, check, labels, main, temp_folder  # noqa: E402
 
 
 def call(*command, succeeds=True, cwd=None, **variables):
@@ -88,6 +88,7 @@ def test_nothing_is_installed_on_a_system_whose_packages_cannot_build_it():
     check("install" not in (tools / "apt-get.log").read_text())
 
 
+@labels("long")
 def test_another_distribution_is_told_what_it_lacks_or_builds():
     tools = folder_with({})
     for name in os.listdir("/usr/bin"):
@@ -116,6 +117,7 @@ def test_another_distribution_is_told_what_it_lacks_or_builds():
     check("group docs" in call(tree / "scripts/install-deps", "docs", succeeds=False, **system))
 
 
+@labels("long")
 def test_a_warning_stops_only_the_build_of_the_tests():
     """The real presets, Makefile and scripts/run build a small program, each in the folder that the tests have configured."""
     tree = folder_with({

@@ -168,6 +168,7 @@ def test_values_over_http_wait_for_memory() -> None:
         check(grown < 80, f"{grown} MiB")
 
 
+@labels("long")
 def test_forwarded_scripts_wait_for_memory() -> None:
     ask_at_once(["a script that writes"])
 
@@ -280,6 +281,7 @@ def read_export(client: Client, pause_s: float = 0) -> Iterator[bytes]:
             yield piece
 
 
+@labels("long")
 def test_an_export_goes_on_while_other_clients_fill_the_pool() -> None:
     with Node(args=SMALL_POOL) as node:
         value, holder = os.urandom(12 * MIB - 60_000), node.client()
