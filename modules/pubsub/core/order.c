@@ -246,6 +246,15 @@ static void give_up_waiting(struct pubsub *pubsub, const struct link *stalled)
     buffer_deinit(&copies.records);
 }
 
+/* The other link waits for something newer than the position that this link awaits from it, so that position is lost:
+ * for a later position of the range, or for a mark that follows this link's first record. */
+static bool is_beyond(const struct link *other, const struct link *link)
+{
+    if (link->awaited.range == 0) return false;
+    if (other->awaited.range == 0) return other->awaited.node == link->number;
+    return other->awaited.range == link->awaited.range && is_before(link->awaited, other->awaited);
+}
+
 static bool is_overdue(struct pubsub *pubsub, struct link *link)
 {
     const struct link *other = link_of(pubsub, link->awaited.node);
@@ -253,11 +262,8 @@ static bool is_overdue(struct pubsub *pubsub, struct link *link)
     if (link->gives_up || (link == pubsub->own && buffer_view(&link->in).size > OWN_QUEUE_MAX))
         return true;
     if (link->awaits_original || (other != NULL && other->reached)) patience_ns = REACHED_NS;
-    if (other != NULL && other != link && other->stalled_ns != 0) {
-        bool is_beyond = other->awaited.range == link->awaited.range && link->awaited.range != 0 &&
-            is_before(link->awaited, other->awaited);
-        if (!is_beyond) patience_ns = STALLED_NS;
-    }
+    if (other != NULL && other != link && other->stalled_ns != 0 && !is_beyond(other, link))
+        patience_ns = STALLED_NS;
     /* a long command, or this node's own deliveries, delay what is on its way */
     if (other != NULL &&
         (other->busy_ns > link->stalled_ns || (other->behind && other->stalled_ns == 0)))

@@ -468,6 +468,17 @@ Test(pubsub, copies_keep_their_places_if_the_leader_passes_them_without_original
     cr_assert(three->got[0] == 5 && three->gaps == 0);
 }
 
+Test(pubsub, a_lost_original_is_given_up_in_a_second_while_its_leader_awaits_a_later_mark)
+{
+    begin_first_term();
+    pubsub_await(two->pubsub, position_of(one, 1, 5));
+    publish_plain(two, 2);
+    pubsub_await(one->pubsub, pubsub_mark(two->pubsub));
+    publish_plain(one, 3);
+    turns(1100);
+    cr_assert(three->got[0] == 3 && three->gaps == 0);
+}
+
 Test(pubsub, a_new_node_takes_no_message_of_a_term_before_the_first_that_it_has_heard_of)
 {
     begin_first_term();
