@@ -157,7 +157,7 @@ static const struct run_stack *choose_stack(
     if (set == NULL) return NULL;
     if (set->merge.through != 0) return run_set_stack(set, set->merge.range, set->merge.bucket);
     for (const struct run_stack *stack = set->stacks.at; stack < set->stacks.at + set->stacks.count;
-         stack++) {
+        stack++) {
         uint64_t keys = tree_keys(source, stack), entries = entries_of(stack);
         bool is_deep = stack->runs.count >= upkeep->limits->depth;
         bool is_empty =
