@@ -17,6 +17,7 @@ first with HELLO 2, then with HELLO 3.
 RECORD=HOST:PORT goldens.py asks the Redis there instead, and rewrites the files' "=", "2" and "3" lines.
 """
 
+import contextlib
 import glob
 import os
 import re
@@ -39,6 +40,10 @@ class Raw:
         self.input = self.socket.makefile("rb")
 
     def close(self):
+        """Waits for the server's close, so that no later CLIENT KILL counts this connection."""
+        with contextlib.suppress(ConnectionError):
+            self.socket.shutdown(socket.SHUT_WR)
+            self.input.read()
         self.input.close()
         self.socket.close()
 
