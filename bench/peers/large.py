@@ -75,8 +75,9 @@ def cloud_disk(lab: Any) -> Iterator[None]:
 
 
 def in_batches(keys: Sequence[int]) -> list[Iterator[Sequence[int]]]:
+    """Leaves out the keys of a last, partial batch, for which the server would wait in vain."""
     def share(writer: int) -> Iterator[Sequence[int]]:
-        return (keys[at:at + BATCH] for at in range(writer * BATCH, len(keys), WRITERS * BATCH))
+        return (keys[at:at + BATCH] for at in range(writer * BATCH, len(keys) - BATCH + 1, WRITERS * BATCH))
 
     return [share(writer) for writer in range(WRITERS)]
 
