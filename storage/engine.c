@@ -88,7 +88,6 @@ static uint64_t seal_age_ms(const struct engine *engine)
     return age < SEAL_AGE_MS ? SEAL_AGE_MS : age < SEAL_AGE_MS_MAX ? age : SEAL_AGE_MS_MAX;
 }
 
-/* Why the store can take no more checkpoints, whatever thread has found that out. */
 enum err engine_store_failure(const struct engine *engine)
 {
     const struct kv_ops *ops = engine->config.kv;

@@ -270,7 +270,8 @@ void engine_cursor_close(struct engine_cursor *cursor);
  * clients' buckets need the second call. */
 uint64_t engine_count(const struct engine *engine, uint16_t bucket);
 uint64_t engine_count_range(const struct engine *engine, uint16_t range, uint16_t bucket);
-/* Without that call, the count of a range is too high by at most `all`, and probably by about `wrong`. */
+/* Until engine_count_runs() returns true, the count of a range is too high by at most `all`, and probably by about
+ * `wrong`. */
 struct engine_guesses {
     uint64_t all, wrong;
 };

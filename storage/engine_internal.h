@@ -95,7 +95,8 @@ struct engine {
     struct checkpoint checkpoint;
     struct runs *runs; /* config.kv are its calls */
     struct run_limits run_limits;
-    struct run_totals run_totals; /* before the running checkpoint, like the next three */
+    /* The totals, the number of keys and the guesses are those of the last checkpoint that has ended. */
+    struct run_totals run_totals;
     uint64_t keys_below_runs;
     struct guessed_stack {
         uint16_t range, bucket;
@@ -172,7 +173,7 @@ enum err layer_apply(struct memtable *memtable, struct engine *owner, const stru
     uint64_t version) MUST_CHECK;
 /* Monotonic time. */
 uint64_t engine_now_ns(const struct engine *engine);
-/* The store can take no more checkpoints, whatever thread has found that out. */
+/* Returns the error after which the store takes no more checkpoints, or OK. Any thread may have met it. */
 enum err engine_store_failure(const struct engine *engine);
 /* By how much the store may have to grow for what is in memory and `size` bytes more. */
 uint64_t engine_growth(struct engine *engine, size_t size);

@@ -453,6 +453,13 @@ size_t engine_seal_bytes_of(size_t memory)
     return share > SMALL_BYTES ? SMALL_BYTES : share > LEAST ? share : LEAST;
 }
 
+/* A failed store explains whatever error the caller has met since. */
+static enum err root_cause(const struct engine *engine, enum err err)
+{
+    enum err of_store = engine_store_failure(engine);
+    return of_store != OK ? of_store : err;
+}
+
 enum err engine_open(
     const struct engine_config *config, struct engine_report *report, struct engine **engine_out)
 {
@@ -466,8 +473,7 @@ enum err engine_open(
     engine->seal_bytes = engine_seal_bytes_of(config->memory);
     row_cache_init(&engine->cache, config->memory);
     enum err err = open_parts(engine, report);
-    if (err != OK && engine->kv != NULL && engine_store_failure(engine) != OK)
-        err = engine_store_failure(engine);
+    if (err != OK && engine->kv != NULL) err = root_cause(engine, err);
     if (err != OK) {
         if (report->detail[0] == '\0')
             snprintf(report->detail, sizeof report->detail, "%s", err_text(err));
@@ -513,10 +519,11 @@ void engine_close(struct engine *engine, bool checkpoint)
         enum err err = drain(engine, engine_now_ns(engine) + (uint64_t)CLOSE_MS * 1000000u);
         thread_stop(&engine->checkpoint.thread);
         if (err == OK) engine_reserve_anew(engine);
-        if (err != OK && engine_store_failure(engine) != OK) err = engine_store_failure(engine);
-        if (err != OK)
+        if (err != OK) {
+            err = root_cause(engine, err);
             log_warn("closing without a checkpoint; the next start replays the WAL", "error=%s",
                 err_name(err));
+        }
     }
     engine_free(engine);
 }

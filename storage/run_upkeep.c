@@ -86,31 +86,20 @@ uint64_t upkeep_excess(const struct upkeep *upkeep, const struct run_totals *tot
     return totals->entries > most ? totals->entries - most : 0;
 }
 
-/* The largest tree stands for all. */
-static void sample_scatter(struct upkeep *upkeep, const struct run_source *source)
-{
-    const struct run_set *set = runs_of(source->read);
-    const struct run_stack *largest = NULL;
-    uint64_t most = 0;
-    for (size_t i = 0; source->ops->scatter != NULL && set != NULL && i < set->stacks.count; i++) {
-        uint64_t keys = tree_keys(source, &set->stacks.at[i]);
-        if (keys <= most) continue;
-        largest = &set->stacks.at[i];
-        most = keys;
-    }
-    double share =
-        largest != NULL ? source->ops->scatter(source->read, largest->range, largest->bucket) : 0;
-    atomic_store(&upkeep->scatter_percent, (uint32_t)(100 * share));
-}
-
 static void plan(struct upkeep *upkeep, const struct run_source *source)
 {
     const struct run_set *set = runs_of(source->read);
     struct run_totals totals = run_set_totals(set);
-    uint64_t keys = 0, deep = 0, entry_bytes = totals.bytes / (totals.entries + 1);
+    uint64_t keys = 0, most = 0, deep = 0, entry_bytes = totals.bytes / (totals.entries + 1);
+    const struct run_stack *largest = NULL;
     for (size_t i = 0; set != NULL && i < set->stacks.count; i++) {
         const struct run_stack *stack = &set->stacks.at[i];
-        keys += tree_keys(source, stack);
+        uint64_t of_tree = tree_keys(source, stack);
+        keys += of_tree;
+        if (of_tree > most) {
+            largest = stack;
+            most = of_tree;
+        }
         if (stack->runs.count >= upkeep->limits->depth * 3 / 2)
             deep += 1 + entries_of(stack) / DEEP_SHARE;
     }
@@ -119,7 +108,11 @@ static void plan(struct upkeep *upkeep, const struct run_source *source)
         totals.index_bytes += upkeep->orders.entries * totals.index_bytes / totals.entries;
         totals.entries += upkeep->orders.entries;
     }
-    sample_scatter(upkeep, source);
+    /* all trees take their pages from one free list, so a sample of the largest tree is enough */
+    double scatter = largest != NULL && source->ops->scatter != NULL
+        ? source->ops->scatter(source->read, largest->range, largest->bucket)
+        : 0;
+    atomic_store(&upkeep->scatter_percent, (uint32_t)(100 * scatter));
     uint64_t excess = upkeep_excess(upkeep, &totals, keys);
     uint64_t memtable = 1 + upkeep->limits->memtable_bytes / (MEMTABLE_ENTRY + entry_bytes);
     if (memtable < upkeep->orders.entries) memtable = upkeep->orders.entries;

@@ -246,8 +246,8 @@ static void give_up_waiting(struct pubsub *pubsub, const struct link *stalled)
     buffer_deinit(&copies.records);
 }
 
-/* The other link waits for something newer than the position that this link awaits from it, so that position is lost:
- * for a later position of the range, or for a mark that follows this link's first record. */
+/* Returns whether `other` has passed the position that `link` waits for, which is then lost. It has if it waits for a
+ * later position of the same range, or for a mark that comes after the first record of `link`. */
 static bool is_beyond(const struct link *other, const struct link *link)
 {
     if (link->awaited.range == 0) return false;
