@@ -384,6 +384,7 @@ struct engine_stats {
     uint64_t runs, run_bytes, run_index_bytes; /* sorted runs: on disk, and in memory */
     uint64_t merged; /* entries of runs that went to the trees */
     uint64_t merge_backlog; /* entries by which the runs exceed their limits */
+    uint32_t scatter_percent; /* leaves that do not follow their neighbour in the file, by the last sample */
     bool full; /* engine_is_full() */
     uint64_t throttled; /* flushes that were delayed */
     uint64_t

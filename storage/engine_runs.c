@@ -248,6 +248,7 @@ void engine_run_stats(struct engine *engine, struct engine_stats *stats)
     stats->run_bytes = totals.bytes;
     stats->run_index_bytes = totals.index_bytes;
     stats->merged = atomic_load(&engine->checkpoint.upkeep.merged);
+    stats->scatter_percent = atomic_load(&engine->checkpoint.upkeep.scatter_percent);
     stats->merge_backlog =
         upkeep_excess(&engine->checkpoint.upkeep, &totals, engine->keys_below_runs);
 }

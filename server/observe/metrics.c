@@ -350,6 +350,8 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     counter(out, "merged_entries_total", "Entries of sorted runs merged into the trees.", engine->merged);
     gauge(out, "merge_backlog_entries", "Entries by which the sorted runs exceed their limits.",
         engine->merge_backlog);
+    gauge(out, "scattered_leaves_percent", "Leaves that a merge must request one by one, by a sample.",
+        engine->scatter_percent);
     gauge(out, "checkpoint_running", "1 during a checkpoint.", engine->checkpoint_running);
     about(
         out, "checkpoint_last_seconds", "gauge", "Working time of the last completed checkpoint.");
