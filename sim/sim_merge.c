@@ -81,6 +81,7 @@ enum { LAST_WRITES = 2 };
 
 struct merges {
     ARRAY(struct merged) keys;
+    ARRAY(int64_t) future_ns; /* the stamps of writes at machines that were far ahead */
     uint32_t next; /* the last writes have come so far */
     bool ending;
 };
@@ -98,6 +99,7 @@ void merges_free(struct merges *merges)
     for (size_t i = 0; i < merges->keys.count; i++)
         free(merges->keys.at[i].attempts.at);
     free(merges->keys.at);
+    free(merges->future_ns.at);
     free(merges);
 }
 
@@ -288,6 +290,28 @@ static void note_ahead(const struct caller *caller, struct merged *merged)
     if (merged->ahead_ns < ahead_ns) merged->ahead_ns = ahead_ns;
 }
 
+enum { BOUND_NS = 500000000 }; /* a node takes over a stamp that is at most so far ahead, for all keys */
+
+static void note_future_stamp(const struct caller *caller)
+{
+    if (error_ns(caller) <= BOUND_NS) return;
+    int64_t *stamp_ns = ARRAY_ADD(&merges_of(caller)->future_ns);
+    ASSERT(stamp_ns != NULL);
+    *stamp_ns = (int64_t)caller->workload->cluster->now_ns + error_ns(caller);
+}
+
+/* Returns the newest stamp from a wrong clock that any machine may have taken over by now; else the time. */
+static int64_t adoptable_ns(const struct caller *caller)
+{
+    const struct merges *merges = merges_of(caller);
+    int64_t now_ns = (int64_t)caller->workload->cluster->now_ns, most_ns = now_ns;
+    for (size_t i = 0; i < merges->future_ns.count; i++) {
+        int64_t stamp_ns = merges->future_ns.at[i];
+        if (stamp_ns > most_ns && stamp_ns <= now_ns + BOUND_NS) most_ns = stamp_ns;
+    }
+    return most_ns;
+}
+
 static void attempt_begins(struct caller *caller, struct merged *merged)
 {
     const struct asked_merge *asked = &caller->merge;
@@ -319,7 +343,7 @@ static void attempt_ends(struct caller *caller, struct merged *merged, enum hist
     attempt->returned_ns = caller->workload->cluster->machines[attempt->machine].stamps_returned_ns;
     if (then_ns < attempt->least_ns) attempt->least_ns = then_ns;
     /* the clock may have been set meanwhile */
-    attempt->most_ns = (int64_t)now_ns;
+    attempt->most_ns = adoptable_ns(caller);
     if (then_ns > attempt->most_ns) attempt->most_ns = then_ns;
     if (attempt->least_ns > attempt->most_ns) attempt->most_ns = attempt->least_ns;
 }
@@ -348,9 +372,11 @@ static void write_begins(struct caller *caller, struct merged *merged)
     merged->settled = settled;
     caller->merge.sees_all = sees_all;
     merged->known = merged->known && sees_all;
+    note_future_stamp(caller);
     if (type_of(asked->key) == REGISTER) attempt_begins(caller, merged);
     /* what goes by another time than the clocks' has no order that all know */
-    merged->known = merged->known && merged->ahead_ns <= (int64_t)caller->workload->cluster->now_ns;
+    int64_t now_ns = (int64_t)caller->workload->cluster->now_ns;
+    merged->known = merged->known && merged->ahead_ns <= now_ns && adoptable_ns(caller) == now_ns;
     merged->home = is_at_home(caller, merged);
     merged->equal = false;
     merged->machine = caller->machine;
@@ -731,8 +757,7 @@ static bool is_everywhere(const struct caller *caller)
  * record. A node without a replica drops the record once it has handed it over, and may not find it again. */
 static bool may_miss_own_stamp(const struct attempt *earlier, const struct attempt *later)
 {
-    enum { BOUND_MS = 500 };
-    return !later->had_copy && earlier->most_ns - later->least_ns > BOUND_MS * (int64_t)MILLISECOND;
+    return !later->had_copy && earlier->most_ns - later->least_ns > BOUND_NS;
 }
 
 /* Something was written behind it, and has the newer stamp. */
