@@ -89,13 +89,13 @@ if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     types/collection/page types/collection/parts types/collection/stream types/collection/tree types/collection/work resp/answer
     resp/resp resp/resp_queue cluster/map/map cluster/node/bucket cluster/node/numbers cluster/node/queue cluster/node/read
     cluster/node/clock cluster/node/long_command cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view
-    cluster/node/read_ticket cluster/node/txn_admit cluster/node/txn_commit cluster/node/txn_effects cluster/node/txn_usage
+    cluster/node/read_index cluster/node/read_ticket cluster/node/txn_admit cluster/node/txn_commit cluster/node/txn_effects cluster/node/txn_usage
     cluster/raft/raft cluster/raft/raft_log cluster/replica/cache cluster/replica/copies cluster/replica/entries
     cluster/replica/group cluster/replica/group_check cluster/replica/health cluster/replica/host cluster/replica/pending
     cluster/replica/log cluster/replica/ticket exec/call/call exec/call/collections exec/call/cursor exec/call/host
     exec/call/crossings exec/call/disk_wait exec/dispatch/prefetch exec/call/leaf_hints cluster/node/affinity
     exec/call/mode exec/call/part_store exec/call/reply exec/call/run exec/call/strings exec/call/table exec/call/waiter exec/dispatch/dispatch
-    exec/dispatch/execute exec/dispatch/locate exec/dispatch/pipeline exec/dispatch/route exec/dispatch/series exec/wire/wire
+    exec/dispatch/execute exec/dispatch/follower_read exec/dispatch/locate exec/dispatch/pipeline exec/dispatch/route exec/dispatch/series exec/wire/wire
     commands/hash commands/increment commands/list commands/string commands/zset
     commands/elements commands/keyspace commands/zset_combine resp/glob server/core/clients server/core/share
     server/observe/buckets server/redis/batch server/redis/conn server/redis/operations server/redis/session

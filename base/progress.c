@@ -1,6 +1,7 @@
 #include "base/progress.h"
 
 #include "base/check.h"
+#include "base/tentative_read.h"
 #include "base/thread.h"
 #include "base/units.h"
 
@@ -29,7 +30,7 @@ void progress_listen(void (*listener)(void *ctx), void *ctx)
 
 void progress_report(void)
 {
-    if (thread.listener == NULL) return;
+    if (thread.listener == NULL || in_read_phase()) return;
     bool delegates = thread.delegates;
     progress_delegate(false);
     thread.listener(thread.ctx);

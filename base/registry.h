@@ -157,7 +157,9 @@ REGISTRY_META_KEYS(REGISTRY_KEY, REGISTRY_PREFIX)
     ONE(WIRE_MOVED, 35) /* a member at a new address asks whether its data directory is current */ \
     ONE(WIRE_MOVED_REPLY, 36) \
     ONE(WIRE_WORKING, 37) /* the sender is at a long command or transfer: cluster/node/keepalive.c */ \
-    ONE(WIRE_KILL, 38) /* SCRIPT KILL */
+    ONE(WIRE_KILL, 38) /* SCRIPT KILL */ \
+    ONE(WIRE_READ_INDEX, 39) /* a follower asks how far the leader has applied: cluster/node/read_index.c */ \
+    ONE(WIRE_READ_INDEX_REPLY, 40)
 
 enum wire_type { REGISTRY_WIRE_TYPES(REGISTRY_ONE) WIRE_TYPES };
 

@@ -175,6 +175,7 @@ static int run_with_settings(struct config *config, struct process *process)
     server.machine_memory = machine_memory("");
     server.settings = &settings;
     server.cpus = machine_cpus("");
+    server.whole_cpus = machine_whole_cpus("");
     return server_run(&server, process);
 }
 

@@ -183,8 +183,9 @@ static bool count_key(struct call *call, struct bytes key, int64_t *count_out)
         *count_out = pair[i].count;
         return true;
     }
-    if (!call_add_bytes(call, key, &value) || !call_read_whole(call, key, &value) ||
-        !count_string(call, value.bytes, count_out))
+    /* only the event loop may remember the count */
+    if (read_phase_gives_up() || !call_add_bytes(call, key, &value) ||
+        !call_read_whole(call, key, &value) || !count_string(call, value.bytes, count_out))
         return false;
     if (name == 0) return true;
     pair[1] = pair[0];

@@ -7,5 +7,5 @@ layer(exec_dispatch SOURCES dispatch/block.c dispatch/bucket_request.c dispatch/
   dispatch/execute_range.c dispatch/execution.c dispatch/forward.c dispatch/gather.c dispatch/key_counts.c
   dispatch/keyspace.c dispatch/locate.c dispatch/modules.c dispatch/once.c dispatch/page.c dispatch/pipeline.c
   dispatch/prefetch.c dispatch/redirect.c dispatch/route.c dispatch/scatter.c dispatch/series.c dispatch/transaction.c
-  dispatch/watch_slices.c dispatch/watch_renewal.c
+  dispatch/follower_read.c dispatch/read_phase.c dispatch/watch_slices.c dispatch/watch_renewal.c
   USES exec_call)

@@ -38,6 +38,7 @@ static void append(struct resp_queue *queue, struct bytes bytes)
 void resp_queue_feed(struct resp_queue *queue, struct bytes bytes)
 {
     ASSERT(queue->input.size == queue->saved.size - queue->saved.head);
+    queue->fed += bytes.size;
     if (queue->input.size == 0) {
         queue->input = bytes;
     } else {

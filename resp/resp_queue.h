@@ -22,6 +22,7 @@ struct resp_command {
 struct resp_queue {
     struct bytes input; /* all that is not popped: in `saved`, or borrowed if that is empty */
     struct buffer saved;
+    uint64_t fed; /* all bytes that were ever received */
     struct resp_parser parser;
     struct resp_scanned scanned; /* of borrowed input; the caller may set it after a feed */
     size_t skipped; /* bytes of an incomplete, refused command after the queued ones */
@@ -53,6 +54,12 @@ static inline const struct resp_command *resp_queue_first(
 {
     if (queue->next == queue->end && !resp_queue_fill(queue, limits)) return NULL;
     return &queue->commands[queue->next];
+}
+
+/* Returns how many bytes were received up to the end of the first command, which must be parsed. */
+static inline uint64_t resp_queue_first_end(const struct resp_queue *queue)
+{
+    return queue->fed - queue->input.size + queue->commands[queue->next].wire_size;
 }
 
 /* The arguments of a queued command; valid until the next feed, save or fill. */

@@ -12,7 +12,7 @@ layer(server_observe SOURCES observe/activity.c observe/activity_report.c observ
   observe/ignored.c observe/shared.c observe/layout_advice.c
   USES modules_buckets modules_jobs modules_leaderless modules_lua modules_migration server_security)
 layer(server_redis
-  SOURCES redis/accept.c redis/batch.c redis/conn.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/replicas.c redis/tracking.c
+  SOURCES redis/accept.c redis/batch.c redis/readers.c redis/conn.c redis/session.c redis/operations.c redis/endpoint.c redis/config_tls.c redis/replicas.c redis/tracking.c
           redis/session_input.c redis/session_memory.c redis/session_output.c redis/session_timeouts.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
           redis/command_sentinel.c redis/sentinel.c redis/sentinel_events.c redis/probes.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c

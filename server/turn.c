@@ -13,6 +13,7 @@
 #include "server/peer.h"
 #include "server/peer_streams.h"
 #include "server/redis/batch.h"
+#include "server/redis/readers.h"
 #include "server/redis/sentinel.h"
 #include "server/rejoin.h"
 #include "server/reload.h"
@@ -151,6 +152,7 @@ static bool on_turn_end(void *ctx)
     if (node_is_draining(server->node)) sessions_find_closed(server);
     peer_streams_turn(server);
     batch_run(server);
+    sessions_run_readers(server);
     http_turn(server);
     monitors_update(server);
     server->is_buffering = should_buffer(server);
@@ -163,7 +165,7 @@ static bool on_turn_end(void *ctx)
     /* the event may have set a timer, or have made the node a member of a cluster */
     if (server->tick_ms != TICK_MS && server->busy_ns == server->now_ns) set_tick(server, TICK_MS);
     if (server->shutdown.stopping) shutdown_turn_end(server);
-    return server->is_buffering || http_has_work(server);
+    return server->is_buffering || server->readers.count > 0 || http_has_work(server);
 }
 
 /* Waking up is most of what an idle node does. A member of a cluster has heartbeats to send, and never slows down.
@@ -267,6 +269,7 @@ int turn_watch_node(struct server *server)
     enum err err = loop_watch(server->loop, read_event, on_wake, server);
     if (err == OK && write_event >= 0) err = loop_watch(server->loop, write_event, on_wake, server);
     if (err == OK) err = peer_streams_open(server, on_wake);
+    if (err == OK) err = readers_open(server);
     if (err == OK) return 0;
     return SERVER_FAIL(EXIT_FAILED, "the event loop cannot be opened: %s", err_text(err));
 }

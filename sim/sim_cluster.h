@@ -134,6 +134,8 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(RUN_ENTRIES, "entries of sorted runs that were merged")                                      \
     X(WOKEN, "elements given to workers that had waited")                                          \
     X(SHARED, "series of pipelined commands in one transaction")                                   \
+    X(FOLLOWER_READS, "reads that ran after a ReadIndex round of their own node")                  \
+    X(PHASE_READS, "reads that ran in a read phase")                                               \
     X(SERIALIZED, "list-append transactions that committed")                                       \
     X(EVICTED, "keys that were evicted")                                                           \
     X(REGROUPINGS, "attempts to regroup a bucket")                                                 \

@@ -87,6 +87,7 @@ struct machine {
     struct clock work; /* of operations, where they take time: */
     uint64_t worked_ns;
     struct connection *gone; /* clients that have left: the node does not know it yet */
+    struct list readers; /* connections that wait for a read phase */
     bool has_answers; /* for its clients, perhaps */
     bool lacks_room; /* a client's command waits for some */
     bool has_arrivals; /* clients have sent something while it slept */
@@ -363,7 +364,9 @@ struct expiry *expiry_new(struct sim_cluster *cluster);
 void expiry_free(struct expiry *expiry);
 /* Before the rate of a clock changes, and after one jumped. */
 void expiry_look_at_clocks(struct expiry *expiry);
-/* A leader has evaluated a command with this key, in this turn: notes its clocks if it is one of these keys. */
+/* At the end of each of the machine's turns. */
+void expiry_note_turn(struct expiry *expiry, const struct machine *machine);
+/* A node has evaluated a command with this key, in this turn: notes its clocks if it is one of these keys. */
 void expiry_evaluated(
     struct expiry *expiry, struct machine *machine, struct bytes key, bool writes);
 /* A new key to write; keys are numbers, and written once. `lives_ms_out`: how long it shall live. */
@@ -476,7 +479,7 @@ bool quorum_replicas_agree(struct sim_cluster *cluster, char *why, size_t why_si
 /* ---- sim_monitor.c: what must hold ---- */
 
 /* Checks a machine after its turn. */
-void monitor_machine(struct machine *machine);
+void monitor_turn(struct machine *machine);
 /* The machine's process ended: a new one may begin with lower indexes. */
 void monitor_process_ends(struct machine *machine);
 /* Every group has a leader and as many voters as it wants, all of them caught up and none under repair. */

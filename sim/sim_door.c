@@ -4,6 +4,7 @@
 
 #include "cluster/node/keepalive.h"
 #include "commands/families.h"
+#include "exec/dispatch/read_phase.h"
 #include "sim/sim_cluster_internal.h"
 
 enum {
@@ -11,6 +12,7 @@ enum {
     COMMAND_SIZE_MAX = 64 << 20,
     GATHER_LIMIT = 64 << 20,
     FORGET_AFTER_MS = 5000, /* shorter than many a freeze */
+    PHASE_THREADS = 3,
 };
 
 /* ---- what operations ask of a machine ---- */
@@ -57,6 +59,8 @@ static void on_ran(void *ctx, const struct call *call, size_t before, uint64_t s
 {
     struct machine *machine = ctx;
     (void)spent_ns;
+    machine->cluster->result->seen[SIM_SEEN_FOLLOWER_READS] += call->now_ms != 0;
+    machine->cluster->result->seen[SIM_SEEN_PHASE_READS] += call->phase_reply != NULL;
     if (machine->cluster->ran != NULL)
         machine->cluster->ran(
             machine->cluster, call, bytes_skip(buffer_view(call->answer.out), before));
@@ -129,6 +133,9 @@ void door_open(struct machine *machine)
         .refused = on_refused,
         .relayed = on_relayed,
         .forget_after_ms = FORGET_AFTER_MS};
+    if (machine->io.seed / 72 % 2 == 0) return;
+    enum err err = read_phases_open(&machine->op, (struct read_phase_config){.threads = PHASE_THREADS});
+    ASSERT(err == OK);
 }
 
 void door_close(struct machine *machine)
@@ -217,9 +224,15 @@ static void go_on(struct connection *connection)
         .command_max = COMMAND_SIZE_MAX};
     struct op_client *client = &connection->client;
     struct resp_queue *queue = &connection->in;
-    while (queue->input.size > 0 && !client->blocked && !connection->waits_for_room) {
+    while (queue->input.size > 0 && !client->blocked && !connection->waits_for_room &&
+        !list_is_linked(&connection->in_readers)) {
         const struct resp_command *first = resp_queue_first(queue, &limits);
         ASSERT(first != NULL && first->result == RESP_COMMAND);
+        if (client->host->phases != NULL && read_phase_wants(client, queue)) {
+            list_append(&connection->machine->readers, &connection->in_readers);
+            machine_wake(connection->machine);
+            break;
+        }
         uint32_t taken = op_submit_queued(client, queue);
         connection->machine->cluster->result->seen[SIM_SEEN_SHARED] += taken > 1;
         if (taken == 0 && !client->blocked) {
@@ -231,6 +244,31 @@ static void go_on(struct connection *connection)
     }
     ASSERT(resp_queue_save(queue));
     op_client_flush(client);
+}
+
+void door_run_phase(struct machine *machine)
+{
+    struct prng *prng = &machine->cluster->prng;
+    struct op_host *host = &machine->op;
+    struct list *readers = &machine->readers;
+    if (readers->count == 0) return;
+    for (size_t left = readers->count; left > 0; left--) {
+        struct list_link *link = readers->first;
+        for (uint64_t skipped = prng_below(prng, left); skipped > 0; skipped--)
+            link = link->next;
+        list_move_last(readers, link);
+        struct connection *connection = CONTAINER_OF(link, struct connection, in_readers);
+        (void)read_phase_add(&connection->client, &connection->in, (uint64_t)3 * WORK_NS);
+    }
+    uint32_t threads = read_phase_begin(host);
+    while (threads > 0 && read_phase_step(host, (uint32_t)prng_below(prng, threads))) {
+    }
+    if (threads > 0) read_phase_end(host);
+    for (struct op_client *client; (client = read_phase_next_client(host)) != NULL;) {
+        list_remove(&connection_of(client)->in_readers);
+        go_on(connection_of(client));
+    }
+    if (readers->count > 0) machine_wake(machine);
 }
 
 void connection_retry(struct connection *connection)
@@ -310,6 +348,7 @@ void door_sweep(struct machine *machine)
     while (machine->gone != NULL) {
         struct connection *connection = machine->gone;
         machine->gone = connection->next_gone;
+        list_remove(&connection->in_readers);
         op_client_close(&connection->client);
         resp_queue_deinit(&connection->in);
         buffer_deinit(&connection->out);

@@ -20,6 +20,7 @@ struct connection {
     struct op_client client; /* first */
     struct machine *machine;
     struct connection *next_gone;
+    struct list_link in_readers; /* of its machine */
     struct resp_queue in;
     struct buffer out;
     RING(struct held) held;
@@ -37,6 +38,9 @@ void door_open(struct machine *machine);
 void door_close(struct machine *machine);
 /* Ends the connections that were left. At the begin of a turn, and before the node is closed. */
 void door_sweep(struct machine *machine);
+
+/* Near the end of a turn: runs the reads of the connections that wait for a read phase, in random order. */
+void door_run_phase(struct machine *machine);
 
 /* `id`: never used before. Never NULL. */
 struct connection *connection_new(struct machine *machine, uint64_t id);

@@ -76,13 +76,15 @@ static void start(struct machine *machine, struct asked_entry *entry)
         request_of(&entry->caller->workload->history, operation, bytes_of_text(version));
     struct versioned_arguments arguments;
     versioned_put_request(&request, &arguments);
-    entry->client = (struct op_client){.host = &machine->op,
-        .door = &door,
-        .out = &entry->out,
-        .dialect = RESP_VERSIONED,
-        .address = "simulated",
-        .name = "simulated",
-        .known = true};
+    if (entry->state != ASKED_LACKS_ROOM) {
+        entry->client = (struct op_client){.host = &machine->op,
+            .door = &door,
+            .out = &entry->out,
+            .dialect = RESP_VERSIONED,
+            .address = "simulated",
+            .name = "simulated",
+            .known = true};
+    }
     entry->state = ASKED_ELSEWHERE;
     if (op_submit(&entry->client, arguments.argc, arguments.argv,
             arguments_size(arguments.argc, arguments.argv)))

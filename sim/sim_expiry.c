@@ -15,6 +15,8 @@
  * - Too late: a key is shown although the wall clock of the leader says that it has expired, or although this leader
  *   alone has seen more time pass than the key was to live. A later leader counts from when it began to serve at
  *   the latest: it has applied the write by then, and heard its time. After a regrouping it counts from the switch.
+ *   A follower reads by a time that its leader has sent since the read began. So there some machine must have had a
+ *   turn since then whose wall clock was before the expiry.
  * - Back again: a key is shown after it was missing. */
 
 enum {
@@ -28,7 +30,7 @@ enum {
 struct moment {
     uint64_t at_ns; /* true time */
     size_t earlier; /* the number of the one before it of the same key + 1; 0: none */
-    bool writes;
+    bool writes, is_follower_read;
     unsigned machine;
     uint64_t start, term; /* which start of which machine, and which of its leaderships */
     uint32_t switched; /* under which layout of the bucket */
@@ -57,6 +59,11 @@ struct expiry {
         uint64_t start, mono_ns; /* when the machine first evaluated a command under it */
         uint32_t switched;
     } layouts[MACHINES_MAX];
+    /* The turns of all machines, but those with a wall clock that a later turn has had too, or an earlier one. */
+    ARRAY(struct ended_turn {
+        uint64_t at_ns;
+        int64_t wall_ms;
+    }) turns;
     ARRAY(struct moment) moments;
     ARRAY(struct lived) keys;
 };
@@ -72,6 +79,7 @@ struct expiry *expiry_new(struct sim_cluster *cluster)
 void expiry_free(struct expiry *expiry)
 {
     if (expiry == NULL) return;
+    free(expiry->turns.at);
     free(expiry->moments.at);
     free(expiry->keys.at);
     free(expiry);
@@ -96,6 +104,30 @@ void expiry_look_at_clocks(struct expiry *expiry)
         int64_t wall_ns = cluster->machines[i].clock.wall_ns;
         if (wall_ns > expiry->latest_ns) expiry->latest_ns = wall_ns;
     }
+}
+
+void expiry_note_turn(struct expiry *expiry, const struct machine *machine)
+{
+    if (expiry == NULL) return;
+    while (expiry->turns.count > 0 &&
+        expiry->turns.at[expiry->turns.count - 1].wall_ms >= machine->turn_wall_ms)
+        expiry->turns.count--;
+    struct ended_turn *turn = ARRAY_ADD(&expiry->turns);
+    ASSERT(turn != NULL);
+    *turn = (struct ended_turn){expiry->cluster->now_ns, machine->turn_wall_ms};
+}
+
+/* Returns the lowest wall clock of all turns that were still running at that time, or have begun since. */
+static int64_t earliest_wall_ms(const struct expiry *expiry, uint64_t since_ns)
+{
+    int64_t wall_ms = INT64_MAX;
+    for (size_t i = expiry->turns.count; i > 0 && expiry->turns.at[i - 1].at_ns >= since_ns; i--)
+        wall_ms = expiry->turns.at[i - 1].wall_ms;
+    for (unsigned i = 0; i < expiry->cluster->machine_count; i++) {
+        const struct machine *machine = &expiry->cluster->machines[i];
+        if (machine->in_turn && machine->turn_wall_ms < wall_ms) wall_ms = machine->turn_wall_ms;
+    }
+    return wall_ms;
 }
 
 /* "x12{3}" is number 12. */
@@ -133,6 +165,7 @@ void expiry_evaluated(struct expiry *expiry, struct machine *machine, struct byt
         .at_ns = expiry->cluster->now_ns,
         .earlier = lived->newest,
         .writes = writes,
+        .is_follower_read = tentative_read.is_running,
         .machine = machine->index,
         .start = machine->starts.count,
         .term = watched->term,
@@ -205,10 +238,13 @@ static int64_t counted_ms(const struct moment *written, const struct moment *rea
 }
 
 /* What a client saw is right if this is when it was evaluated. */
-static bool explains(const struct lived *lived, const struct moment *read, bool shown)
+static bool explains(const struct expiry *expiry, const struct lived *lived,
+    const struct moment *read, bool shown, uint64_t invoked_ns)
 {
     const struct moment *written = &lived->written;
     if (!shown) return read->latest_ms + MARGIN_MS >= written->expires_ms;
+    if (read->is_follower_read)
+        return earliest_wall_ms(expiry, invoked_ns) <= written->expires_ms + MARGIN_MS;
     return read->wall_ms <= written->expires_ms + MARGIN_MS &&
         counted_ms(written, read) <= lived->lives_ms + MARGIN_MS;
 }
@@ -222,7 +258,7 @@ static const struct moment *unexplained(
     for (size_t at = lived->newest; at > 0; at = expiry->moments.at[at - 1].earlier) {
         const struct moment *read = &expiry->moments.at[at - 1];
         if (read->at_ns < invoked_ns) break;
-        if (explains(lived, read, shown)) return NULL;
+        if (explains(expiry, lived, read, shown, invoked_ns)) return NULL;
         if (newest == NULL) newest = read;
     }
     ASSERT(newest != NULL);

@@ -843,6 +843,7 @@ static void node_turn(struct machine *machine, bool tick, struct caller *caller)
     workers_turn(machine);
     actors_turn(machine);
     if (caller != NULL) workload_begin(machine, caller);
+    door_run_phase(machine);
     for (uint64_t steps = prng_below(prng, 3); steps > 0; steps--)
         engine_checkpoint_step(node_engine(node));
     if (tick) engine_marking_step(node_engine(node));
@@ -886,7 +887,7 @@ void machine_turn(struct machine *machine, struct caller *caller)
         if (machine->state == MACHINE_STOPPING && tick) stop_turn(machine);
     }
     machine->in_turn = false;
-    if (machine->node != NULL) monitor_machine(machine);
+    monitor_turn(machine);
 }
 
 void machine_deinit(struct machine *machine)

@@ -185,8 +185,10 @@ static void check_patches(struct machine *machine)
             machine->index, place.range);
 }
 
-void monitor_machine(struct machine *machine)
+void monitor_turn(struct machine *machine)
 {
+    expiry_note_turn(machine->cluster->expiry, machine);
+    if (machine->node == NULL) return;
     if (own_of(&machine->op) != NULL) own_check(own_of(&machine->op));
     if (leaderless_of(&machine->op) != NULL) {
         struct leaderless_stats stats;

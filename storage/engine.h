@@ -283,6 +283,13 @@ bool engine_settle(struct engine *engine);
 bool engine_count_runs(struct engine *engine, uint16_t bucket);
 /* Returns the disk read that engine_settle() waits for, or 0; and about how many keys it has left. */
 uint64_t engine_settle_read(const struct engine *engine, uint64_t *keys_out);
+/* Between these two, so many threads may call engine_get(), engine_get_header() and engine_values() at once, each in
+ * its read phase (base/tentative_read.h). Nothing else may happen to the engine meanwhile. Values last until the
+ * end. */
+enum err engine_phase_begin(struct engine *engine, uint32_t threads) MUST_CHECK;
+void engine_phase_end(struct engine *engine);
+/* As engine_watch_faults(), for the calling thread of a read phase. */
+void engine_phase_watch_faults(struct engine *engine, uint64_t now_ns);
 /* Whether the key exists, expired or not. */
 bool engine_has(struct engine *engine, uint16_t range, struct bytes key);
 /* Returns whether a memtable knows the key. Then *flags_out are those of its value, and TYPE_STRING if it has none. */

@@ -1,6 +1,7 @@
 #ifndef STORAGE_ENGINE_INTERNAL_H
 #define STORAGE_ENGINE_INTERNAL_H
 
+#include "base/tentative_read.h"
 #include "storage/checkpoint.h"
 #include "storage/compression.h"
 #include "storage/disk_reader.h"
@@ -92,6 +93,8 @@ struct engine {
     uint64_t paced_until_ns; /* when that much may have been written */
     bool has_paced; /* writers, during this checkpoint */
     struct decompressor *decompressor; /* of `read` */
+    struct phase_reader *phase_readers[READ_PHASE_THREADS_MAX]; /* engine_phase.c */
+    uint32_t phase_reader_count;
     struct checkpoint checkpoint;
     struct runs *runs; /* config.kv are its calls */
     struct run_limits run_limits;
@@ -236,6 +239,19 @@ bool engine_fits_large(struct engine *engine, size_t size);
 enum err engine_patched(
     struct engine *engine, const struct patch *patch, uint64_t index, struct effect *put) MUST_CHECK;
 
+/* ---- engine_phase.c ---- */
+
+/* These three are for the calling thread of a read phase: its engine_values(), kv_ops.get() in its own snapshot, and a
+ * row that it has read there. */
+struct value_arena *engine_phase_values(struct engine *engine);
+enum err engine_phase_get(struct engine *engine, uint16_t range, struct bytes key,
+    enum unpack unpacks, struct value *value_out) MUST_CHECK;
+void engine_phase_keep_row(struct engine *engine, uint32_t hash, uint16_t range, struct bytes key,
+    const struct value *value);
+/* After a phase: caches its rows and ends its snapshots. Returns whether a thread has waited for the disk. */
+bool engine_phase_reset(struct engine *engine);
+void engine_phase_free(struct engine *engine);
+
 /* ---- engine_prefetch.c ---- */
 
 /* Limits the row cache to `most` bytes, or as far down as `least` if the page cache saves more disk reads. */
@@ -253,7 +269,7 @@ struct bytes engine_random_stored_key(
 
 /* ---- engine_read.c ---- */
 
-/* Makes engine->read usable: a snapshot that lasts until engine_read_done(). */
+/* Makes engine->read usable: a snapshot that lasts until engine_read_done(). A read phase gives up with ERR_BUSY. */
 enum err engine_reading(struct engine *engine) MUST_CHECK;
 /* engine_get() or engine_get_header(); a value of the bottom store enters the row cache only if it `caches`. */
 enum err engine_look_up(struct engine *engine, uint16_t range, struct bytes key,

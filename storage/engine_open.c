@@ -346,6 +346,7 @@ static void engine_free(struct engine *engine)
     layer_close(&engine->sealed);
     if (engine->spare != NULL) memtable_free(engine->spare);
     row_cache_clear(&engine->cache);
+    engine_phase_free(engine);
     if (engine->read != NULL) engine->config.kv->read_end(engine->read);
     if (engine->kv != NULL) engine->config.kv->close(engine->kv);
     damage_free(engine->damage);

@@ -17,8 +17,14 @@ enum {
 
 static void fetch_batch(struct engine *engine);
 
+void engine_phase_end(struct engine *engine)
+{
+    if (engine_phase_reset(engine)) engine->cold_until_ns = engine_now_ns(engine) + COLD_NS;
+}
+
 void engine_watch_faults(struct engine *engine)
 {
+    ASSERT(!in_read_phase());
     if (!engine->reading && !engine_is_cold(engine)) return;
     uint64_t now_ns = engine_now_ns(engine);
     if (engine->reading && now_ns >= engine->watch_ns) {
@@ -86,6 +92,7 @@ void engine_prefetch_add(
     struct engine *engine, uint16_t range, uint16_t bucket, struct bytes key, bool reads)
 {
     struct prefetch *batch = &engine->prefetch;
+    ASSERT(!in_read_phase());
     if (key.size + 2 > PREFETCH_KEY_MAX) {
         if (reads && engine_is_cold(engine) && key.size <= EFFECT_KEY_MAX)
             batch->disk_read = probe_key(engine, range, bucket, key, false);
@@ -279,6 +286,7 @@ static void fetch_batch(struct engine *engine)
 
 uint64_t engine_prefetch(struct engine *engine)
 {
+    ASSERT(!in_read_phase());
     fetch_batch(engine);
     uint64_t disk_read = engine->prefetch.disk_read;
     engine->prefetch.disk_read = 0;

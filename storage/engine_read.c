@@ -20,6 +20,7 @@ enum {
 
 enum err engine_reading(struct engine *engine)
 {
+    if (read_phase_gives_up()) return ERR_BUSY;
     if (engine->reading) return OK;
     TRY(engine->config.kv->read_renew(engine->read));
     engine->reading = true;
@@ -37,7 +38,7 @@ void engine_read_done(struct engine *engine)
 
 struct value_arena *engine_values(struct engine *engine)
 {
-    return &engine->decompressor->values;
+    return in_read_phase() ? engine_phase_values(engine) : &engine->decompressor->values;
 }
 
 struct loading {
@@ -97,6 +98,17 @@ bool engine_is_renewed(
         value_lacks_bytes(renewal_out) && !find_sealed_bytes(engine, range, key, &older);
 }
 
+static enum err get_stored(struct engine *engine, uint16_t range, struct bytes key,
+    enum unpack unpacks, struct value *value_out)
+{
+    if (in_read_phase()) return engine_phase_get(engine, range, key, unpacks, value_out);
+    TRY(engine_reading(engine));
+    engine->decompressor->unpacks = unpacks;
+    enum err err = engine->config.kv->get(engine->read, range, key, value_out);
+    engine->decompressor->unpacks = UNPACK_ALL;
+    return err;
+}
+
 enum err engine_look_up(struct engine *engine, uint16_t range, struct bytes key,
     enum unpack unpacks, bool caches, struct value *value_out)
 {
@@ -115,15 +127,15 @@ enum err engine_look_up(struct engine *engine, uint16_t range, struct bytes key,
         if ((is_header ? row_cache_get_header : row_cache_get)(
                 &engine->cache, hash, range, key, value_out))
             return OK;
-        TRY(engine_reading(engine));
     }
-    engine->decompressor->unpacks = unpacks;
-    enum err err = found == MEMTABLE_VALUE
-        ? check_lost(value_out)
-        : engine->config.kv->get(engine->read, range, key, value_out);
-    engine->decompressor->unpacks = UNPACK_ALL;
+    enum err err = found == MEMTABLE_VALUE ? check_lost(value_out)
+                                           : get_stored(engine, range, key, unpacks, value_out);
     if (renewal.version != 0) err = value_renew(value_out, err, &renewal);
     if (found == MEMTABLE_VALUE) return err;
+    if (in_read_phase()) { /* the loop finds the damage when it runs the command again */
+        if (err == OK && caches) engine_phase_keep_row(engine, hash, range, key, value_out);
+        return err;
+    }
     if (err == OK && caches)
         (is_header ? row_cache_put_header : row_cache_put)(
             &engine->cache, hash, range, key, value_out);

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/prefetch.h"
 #include "base/radix_sort.h"
+#include "base/tentative_read.h"
 #include "storage/memtable_internal.h"
 #include "storage/random_descent.h"
 
@@ -306,6 +307,7 @@ void memtable_defer_order(struct memtable *memtable)
 enum err memtable_order(struct memtable *memtable)
 {
     enum { AHEAD = 8 };
+    ASSERT(!in_read_phase());
     if (memtable->unordered.count == 0) return OK;
     sort_unordered(memtable);
     record_ref *refs = memtable->unordered.at;

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/prefetch.h"
+#include "base/tentative_read.h"
 #include "storage/huge_pages.h"
 
 /* Rows are appended to a log of chunks, and the index refers to a row by its position in that log. Eviction drops the
@@ -188,7 +189,8 @@ bool row_cache_get(struct row_cache *cache, uint32_t hash, uint16_t range, struc
             .expires_ms = row->expires_ms,
             .version = row->version,
             .flags = row->flags};
-        cache->hits++;
+        /* hits matter only on a cold store, which has no phases */
+        if (!in_read_phase()) cache->hits++;
         return true;
     }
     return false;
@@ -206,6 +208,7 @@ void row_cache_put(struct row_cache *cache, uint32_t hash, uint16_t range, struc
 {
     size_t size = row_size(key.size, value->bytes.size);
     uint64_t end = chunks_end(cache);
+    ASSERT(!in_read_phase());
     if (!fits(cache, key, value)) return;
     if (cache->head + size > end && !add_chunk(cache, end)) return;
     if (!key_index_reserve(&cache->index, hash, (uint32_t)(cache->tail / UNIT))) return;

@@ -13,17 +13,27 @@ enum {
     STAY_SECONDS = 600, /* outlasts the pauses of a load that comes in bursts */
 };
 
+void affinity_add(struct group *group, uint16_t origin, uint32_t commands)
+{
+    struct affinity *affinity = &lead_of(group)->affinity;
+    const struct raft_config *config = &group->raft.config;
+    affinity->total += commands;
+    for (uint8_t i = 0; i < config->voter_count; i++)
+        affinity->by_voter[i] += config->voters[i] == origin ? commands : 0;
+}
+
+uint32_t affinity_take(struct group *group)
+{
+    uint32_t commands = (uint32_t)lead_of(group)->affinity.total;
+    lead_of(group)->affinity.total = 0;
+    return commands;
+}
+
 void node_count_command(struct node *node, uint16_t bucket, uint16_t origin)
 {
     uint16_t range = node->membership.alone ? 0 : node_bucket_range(node, bucket);
     struct group *group = range == 0 ? NULL : group_of(&node->host, range);
-    if (group == NULL) return;
-    struct affinity *affinity = &lead_of(group)->affinity;
-    const struct raft_config *config = &group->raft.config;
-    if (origin == 0) origin = node->config.number;
-    affinity->total++;
-    for (uint8_t i = 0; i < config->voter_count; i++)
-        affinity->by_voter[i] += config->voters[i] == origin;
+    if (group != NULL) affinity_add(group, origin != 0 ? origin : node->config.number, 1);
 }
 
 static void end_second(const struct node *node, const struct group *group)

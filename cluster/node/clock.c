@@ -4,7 +4,7 @@
 
 int64_t node_now_ms(const struct node *node)
 {
-    return node->now_ms;
+    return tentative_read.is_running ? tentative_read.now_ms : node->now_ms;
 }
 
 void node_hear_time(struct node *node, int64_t time_ms)

@@ -56,6 +56,7 @@ enum {
     LEVEL_RUNS = 8, /* a store has sorted runs in front of its trees */
     LEVEL_DROP_JOINS = 8, /* a node that is admitted and does not start is dropped */
     LEVEL_STORED_VALUES = 8, /* snapshots have compressed values, and their dictionaries */
+    LEVEL_READ_INDEX = 8, /* followers serve linearizable reads */
 };
 
 /* Returns whether the cluster's continuous backup runs the program of 0.8.0, which cannot read paged strings. */

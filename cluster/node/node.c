@@ -202,6 +202,7 @@ static void node_free(struct node *node)
 {
     master_close(node);
     requests_free(node);
+    read_index_free(node);
     routing_free(node);
     past_free(&node->host);
     host_deinit(&node->host);
@@ -235,6 +236,7 @@ enum err node_open(
         snprintf(node->buckets.numbered[i].name, NODE_BUCKET_NAME_MAX, "%d", i);
     /* they rise, and are far from their end */
     node->requests.next_id = hash64(config->io->seed, bytes_of(&config->starts.count, 8)) >> 1 | 1;
+    node->read_index.next_round = node->requests.next_id;
     node->stays.queues.seed = hash64(config->io->seed, bytes_of_text("queues"));
     enum err err = make_tables(node);
     if (err == OK) {
@@ -320,6 +322,7 @@ static void end_turn(struct node *node, bool flushes, bool alone)
         keepalive_drain_step(node);
         requests_turn(node);
         keepalive_drain_step(node);
+        read_index_turn(node);
         host_start_reads(&node->host);
         catchup_turn(&node->host);
         host_send_dirty(&node->host);
@@ -348,6 +351,7 @@ enum err node_poll(struct node *node)
     enum err err = engine_poll(node->host.engine);
     if (err != OK) node->host.failed = true;
     if (!node->host.failed) receive_poll(node);
+    if (!node->host.failed) (void)read_index_on_tickets(node);
     if (!node->host.failed) tell_tickets(node);
     if (node->membership.refused) return ERR_PERMISSION;
     if (err == ERR_UNREADABLE || err == ERR_IO) return err;

@@ -182,11 +182,15 @@ uint16_t node_stored_bucket(const struct node *node, uint16_t range, uint16_t bu
 bool node_serves(const struct node *node, uint16_t range);
 /* Of the range's replica here; 0: there is none. */
 uint64_t node_term(const struct node *node, uint16_t range);
+/* Returns how often this node has gained or lost the lead of a range. */
+uint64_t node_lead_changes(const struct node *node);
 /* This node has the range's data, maybe behind: for reads that may be stale. */
 bool node_has(const struct node *node, uint16_t range);
 /* And it can tell what of that is in the bucket: not while the range has keys of newer ones than it has heard of,
  * nor while replica and table disagree about the bucket's layout. */
 bool node_has_bucket(struct node *node, uint16_t range, uint16_t bucket);
+/* Returns whether this node is the range's leader, even if it does not serve the range at the moment. */
+bool node_leads(const struct node *node, uint16_t range);
 /* The hash slot of a key: its own, that of its bucket if that is together, or what a part or chore begins with. And the
  * range which has that. */
 enum { NODE_SPREAD = 0xfffe }; /* in the place of a bucket that cannot be together */

@@ -1,6 +1,7 @@
 #ifndef CLUSTER_NODE_NODE_INTERNAL_H
 #define CLUSTER_NODE_NODE_INTERNAL_H
 
+#include "base/tentative_read.h"
 #include "cluster/map/members.h"
 #include "cluster/map/place.h"
 #include "cluster/node/bucket.h"
@@ -267,6 +268,15 @@ struct node_requests {
     bool vouched; /* of the one being evaluated: reads in its range need no round */
 };
 
+/* read_index.c */
+struct node_read_index {
+    uint64_t next_round; /* each process begins at a random one */
+    ARRAY(uint16_t) wanted; /* the ranges of the next round */
+    ARRAY(struct read_request) open; /* the requests that await a reply, oldest first */
+    ARRAY(struct read_grant) waiting; /* replies that wait for their tickets */
+    struct buffer message;
+};
+
 /* stall.c */
 struct node_stalls {
     uint64_t total_ns;
@@ -424,6 +434,7 @@ struct node {
     struct node_buckets buckets;
     struct node_users users;
     struct node_requests requests;
+    struct node_read_index read_index;
     struct node_stays stays;
     struct node_mend mend;
     struct node_backups backups;
@@ -691,6 +702,20 @@ void requests_peer_down(struct node *node, uint16_t number);
 void requests_free(struct node *node);
 /* Somebody is known now who may lead the range: those that wait for that go there, in the order they came. */
 void requests_route_again(struct node *node, uint16_t range);
+
+/* read_index.c */
+bool read_index_on_message(struct node *node, uint16_t from, const struct message *message);
+/* Sends the replies whose tickets have ended. Returns whether one was for this node's own reads. */
+bool read_index_on_tickets(struct node *node);
+/* At the end of a turn, before host_start_reads(). */
+void read_index_turn(struct node *node);
+void read_index_free(struct node *node);
+
+/* affinity.c */
+/* Leader: so many commands of gathered buckets have run for clients of the member `origin`. */
+void affinity_add(struct group *group, uint16_t origin, uint32_t commands);
+/* Follower: returns how many it has run itself since the last call. */
+uint32_t affinity_take(struct group *group);
 
 /* receipt.c: requests that run once */
 enum { RECEIPT_ROOM = 640 }; /* txn.spare, while such a one is evaluated */

@@ -55,7 +55,8 @@ enum err numbers_look(struct node *node, enum node_view view, uint16_t range, ui
         lead_of(group)->numbers <= node->buckets.generation)
         return OK;
     TRY(generation_of(node, view, range, &found));
-    if (view == NODE_COMMITTED && found > lead_of(group)->numbers) lead_of(group)->numbers = found;
+    if (view == NODE_COMMITTED && found > lead_of(group)->numbers && !in_read_phase())
+        lead_of(group)->numbers = found;
     return found < wanted || found > node->buckets.generation ? ERR_NOT_FOUND : OK;
 }
 
@@ -74,6 +75,7 @@ bool numbers_ahead(const struct node *node, struct group *group)
     uint32_t found;
     if (!has_numbers(node, group->id)) return false;
     if (lead_of(group)->numbers_term != group->raft.term) {
+        if (read_phase_gives_up()) return true;
         /* from now on nobody but this node raises it; who has nobody to be behind goes on without */
         enum err err = generation_of(node_of(group->host), NODE_COMMITTED, group->id, &found);
         if (err != OK && !node->membership.alone) return true;

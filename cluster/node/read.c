@@ -164,7 +164,8 @@ enum node_lock node_bucket_lock(struct node *node, uint16_t bucket)
 void node_note_expired(struct node *node, uint16_t range, int64_t expires_ms)
 {
     struct group *group = group_of(&node->host, range);
-    if (group == NULL || expires_ms <= group->told.gone_ms) return;
+    if (group == NULL || expires_ms <= group->told.applied_ms) return;
+    if (tentative_read_gives_up() || expires_ms <= group->told.gone_ms) return;
     group->told.gone_ms = expires_ms;
     node->expiry.untold = true;
 }
@@ -173,11 +174,11 @@ static bool has_expired(
     struct node *node, uint16_t range, uint16_t bucket, const struct value *value)
 {
     if (bucket >= NODE_BUCKETS_DUE) return false; /* it stays */
-    if (value->expires_ms == 0 || value->expires_ms > node->now_ms) return false;
+    if (value->expires_ms == 0 || value->expires_ms > node_now_ms(node)) return false;
     if (node_bucket_lock(node, bucket) != NODE_UNLOCKED) return false;
     node_note_expired(node, range, value->expires_ms);
-    if ((value->flags & VALUE_LARGE) != 0 || value->bytes.size >= EXPIRY_URGENT_BYTES)
-        node->expiry.urgent = true;
+    bool is_large = (value->flags & VALUE_LARGE) != 0 || value->bytes.size >= EXPIRY_URGENT_BYTES;
+    if (is_large && !tentative_read_gives_up()) node->expiry.urgent = true;
     return true;
 }
 
@@ -188,8 +189,10 @@ static inline enum err read_shown(struct node *node, enum node_view view, uint16
     if (bucket >= NODE_BUCKETS_NUMBERED) err = numbers_look(node, view, range, bucket);
     if (err == OK) err = read_stored(node, view, range, bucket, key, is_header, value_out);
     if (err == OK) value_out->version += version_base(layout_of(node, range, bucket));
+    if (err == OK || err == ERR_NOT_FOUND) return err;
     struct group *group = group_of(&node->host, range);
-    if (err != OK && group != NULL) copy_note_damage(group, err);
+    (void)tentative_read_gives_up(); /* the leader may have a sound copy */
+    if (group != NULL && !in_read_phase()) copy_note_damage(group, err);
     return err;
 }
 
@@ -322,7 +325,7 @@ enum err node_walk(struct node *node, enum node_view view, uint16_t bucket,
         .left = limit,
         .each = each,
         .ctx = ctx};
-    const struct engine_keys keys = {node->now_ms, position->unwanted_types, position->is_listed};
+    const struct engine_keys keys = {node_now_ms(node), position->unwanted_types, position->is_listed};
     enum err damage = OK;
     *done_out = false;
     uint8_t buffer[KEY_SIZE_MAX_STORED];
@@ -476,7 +479,7 @@ enum err node_page_keys(struct node *node, uint16_t only_range, uint16_t bucket,
     struct bytes prefix, struct bytes after, uint64_t limit, bool *more_out,
     bool (*each)(void *ctx, struct bytes key, const struct value *value), void *ctx)
 {
-    const struct engine_keys keys = {.now_ms = node->now_ms};
+    const struct engine_keys keys = {.now_ms = node_now_ms(node)};
     return read_page(node, only_range, bucket, prefix, after, &keys, limit, more_out, each, ctx);
 }
 

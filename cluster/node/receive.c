@@ -121,6 +121,9 @@ static bool handle(
     case WIRE_REQUEST:
     case WIRE_REPLY:
         return requests_on_message(node, from, message);
+    case WIRE_READ_INDEX:
+    case WIRE_READ_INDEX_REPLY:
+        return read_index_on_message(node, from, message);
     case WIRE_WORKING:
     case WIRE_KILL:
         return keepalive_on_message(node, peer, message);
@@ -185,7 +188,8 @@ static void dispatch(
     struct node *node, struct peer *peer, enum net_lane lane, const struct message *message)
 {
     ASSERT(peer->number != node->config.number); /* on_frame() took care of strangers */
-    bool raft = message->type == WIRE_RAFT || message->type == WIRE_APPEND;
+    bool raft = message->type == WIRE_RAFT || message->type == WIRE_APPEND ||
+        message->type == WIRE_READ_INDEX || message->type == WIRE_READ_INDEX_REPLY;
     if (node->keepalive.postpones && !is_harmless(message))
         postpone(
             node, (struct postponed){peer->boot, peer->number, .lane = lane, .message = *message});

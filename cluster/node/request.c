@@ -96,8 +96,7 @@ static uint32_t flags_of(const struct node_request *request)
 static uint32_t vouch(
     const struct group *group, const struct node_request *request, uint16_t leader)
 {
-    if (group == NULL || !request->read_only || group->raft.leader != leader) return 0;
-    return group_readable(group) && !group->vote_suspended ? (uint32_t)group->raft.term : 0;
+    return group != NULL && request->read_only ? copy_vouched_term(group, leader) : 0;
 }
 
 /* Only the lower part goes over the network: those that are alive together are never far apart. */

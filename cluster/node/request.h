@@ -34,6 +34,7 @@ struct node_reruns {
     uint16_t count_bucket;
     /* The RPC has begun to fetch a leaderless bucket's records from the other replicas. */
     bool has_fetched;
+    bool needs_leader; /* the command has given up on a follower */
 };
 
 /* An RPC as the node that evaluates it sees it. The sender may be this node. */

@@ -47,6 +47,17 @@ bool node_serves(const struct node *node, uint16_t range)
         !is_mistaken(node) && !numbers_ahead(node, group) && !together_ahead(node, group);
 }
 
+bool node_leads(const struct node *node, uint16_t range)
+{
+    const struct group *group = group_of(&node->host, range);
+    return group != NULL && group->raft.role == RAFT_LEADER;
+}
+
+uint64_t node_lead_changes(const struct node *node)
+{
+    return node->host.stats.leader_changes;
+}
+
 uint64_t node_term(const struct node *node, uint16_t range)
 {
     const struct group *group = group_of(&node->host, range);

@@ -128,6 +128,7 @@ bool together_has_layout(struct node *node, uint16_t range, uint16_t bucket)
     struct lead *lead = lead_of(group);
     if (range == META_RANGE || range > node->config.ranges) return true;
     if (lead->closings_index != group->applied) {
+        if (read_phase_gives_up()) return false;
         if (closings_of(node, NODE_COMMITTED, range, &lead->closings) != OK) return false;
         lead->closings_index = group->applied;
     }
@@ -140,6 +141,7 @@ bool together_ahead(const struct node *node, struct group *group)
     uint32_t noted;
     if (lead_of(group)->closings_term == group->raft.term) return false;
     if (group->id == META_RANGE || group->id > node->config.ranges) return false;
+    if (read_phase_gives_up()) return true;
     /* who has nobody to be behind goes on without what cannot be read */
     enum err err = closings_of(node_of(group->host), NODE_COMMITTED, group->id, &noted);
     if (err != OK ? !node->membership.alone : noted > node->buckets.closings) return true;

@@ -18,7 +18,7 @@ enum {
 
 void node_txn_begin(struct node *node)
 {
-    ASSERT(!node->host.drafting);
+    ASSERT(!node->host.drafting && !in_read_phase());
     node->host.drafting = true;
     node->txn.effects.count = 0;
     node->txn.touched_count = 0;

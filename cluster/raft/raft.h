@@ -307,6 +307,8 @@ void raft_announce_commit(struct raft *raft);
  * and the read had come by then; together with this node it is a majority: so nobody led in a later term before the
  * read came. Evaluated as for raft_read_round(). */
 bool raft_read_vouched(const struct raft *raft, raft_node from, uint32_t term);
+/* Follower: a leader has said that the entry with this index and term is committed. Ignored if the log lacks it. */
+void raft_learn_commit(struct raft *raft, uint64_t index, uint64_t term);
 /* A lease is valid: no round is needed. now_ms must be taken after the read was evaluated, not earlier,
  * because the process may have been stopped since. */
 bool raft_lease_valid(const struct raft *raft, uint64_t now_ms);

@@ -153,6 +153,14 @@ bool raft_read_vouched(const struct raft *raft, raft_node from, uint32_t term)
             are_majority(config->old_voters, config->old_count, raft->self, from));
 }
 
+/* Logs that share an entry are equal up to it (Raft, 5.3), so it does not matter which leader has said it. */
+void raft_learn_commit(struct raft *raft, uint64_t index, uint64_t term)
+{
+    if (raft->role != RAFT_FOLLOWER || index <= raft->commit || index > raft->last) return;
+    if (raft_term_at(raft, index) == term) raft->commit = index;
+    raft_check(raft);
+}
+
 void raft_read_stop(struct raft *raft)
 {
     raft->round_wanted = raft->round_is_narrow = false;

@@ -42,6 +42,30 @@ void catchup_start(struct group *group, const struct raft_append *append)
     feed_want(group, append->to);
 }
 
+static void send_to(struct group *group, uint16_t to)
+{
+    struct replica_host *host = group->host;
+    struct raft_append append;
+    while (wire_queued(host, to, NET_DATA) < queue_bytes_max(host) && moves_may_send(group, to) &&
+        raft_append_next(&group->raft, to, &append)) {
+        bool gone = append.last >= append.first && append.first < group->entries.first;
+        if (gone || append.snapshot) {
+            catchup_start(group, &append);
+            break;
+        }
+        group_send_entries(group, &append);
+    }
+}
+
+void catchup_send_applied(struct group *group, uint16_t to)
+{
+    const struct raft_progress *peer = raft_progress_of(&group->raft, to);
+    ASSERT(group->raft.role == RAFT_LEADER);
+    if (peer == NULL || peer->state != RAFT_REPLICATE || peer->next > group->applied) return;
+    if (group->proposed != NULL) proposals_log(group->host);
+    if (!group->host->failed) send_to(group, to);
+}
+
 void catchup_send(struct group *group, bool to_all)
 {
     struct replica_host *host = group->host;
@@ -50,20 +74,11 @@ void catchup_send(struct group *group, bool to_all)
     if (host->failed) return;
     for (uint32_t i = 0; i < raft->progress_count && raft->role == RAFT_LEADER; i++) {
         uint16_t to = raft->progress[i].node;
-        struct raft_append append;
         if (!to_all && catchup_may_wait(group, to)) {
             host->turn.has_unsent |= raft->progress[i].next <= raft->last;
             continue;
         }
-        while (wire_queued(host, to, NET_DATA) < queue_bytes_max(host) && moves_may_send(group, to) &&
-            raft_append_next(raft, to, &append)) {
-            bool gone = append.last >= append.first && append.first < group->entries.first;
-            if (gone || append.snapshot) {
-                catchup_start(group, &append);
-                break;
-            }
-            group_send_entries(group, &append);
-        }
+        send_to(group, to);
     }
     /* sending makes the core want nothing; a node that fails leaves things as they are */
     ASSERT_IF(!host->failed, raft->message_count == 0 && !raft->hard_changed);

@@ -1,3 +1,4 @@
+#include "base/tentative_read.h"
 #include "cluster/replica/replica.h"
 
 /* Who has a whole copy of a range. Followers say with their answers to heartbeats whether log and data are all there;
@@ -13,6 +14,7 @@ bool group_readable(const struct group *group)
 
 void copy_note_damage(struct group *group, enum err err)
 {
+    ASSERT(!in_read_phase());
     /* what is given up is replaced as a whole */
     if (!health_trusts_data(group->health)) return;
     if (err == ERR_UNREADABLE) group->damage = DAMAGE_RANGE;
@@ -23,6 +25,12 @@ bool copy_is_whole(const struct group *group)
 {
     return group->health == HEALTH_WHOLE && group_readable(group) && group->damage == DAMAGE_NONE &&
         !group->vote_suspended;
+}
+
+uint32_t copy_vouched_term(const struct group *group, uint16_t leader)
+{
+    bool may_vouch = group->raft.leader == leader && group_readable(group) && !group->vote_suspended;
+    return may_vouch ? (uint32_t)group->raft.term : 0;
 }
 
 bool copy_of_peer_is_current(const struct group *group, const struct raft_progress *peer)

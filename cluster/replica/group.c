@@ -534,6 +534,8 @@ void group_installed(struct group *group, const struct range_meta *meta,
     group->applied_config = *config;
     group->applied_config_index = meta->config_index;
     group->hash = meta->hash;
+    /* earlier rounds do not say by which time the snapshot's keys have expired */
+    group->read_index = (struct group_read_index){0};
     memset(group->hashes, 0, sizeof group->hashes);
     if (!group->vote_suspended || whole_from > group->whole_from) group->whole_from = whole_from;
     group->apply_paused = false;
@@ -574,6 +576,12 @@ void group_start_read(struct group *group)
         host_fail(host, "no memory");
     }
     group_ready(group);
+}
+
+void group_learn_commit(struct group *group, uint64_t index, uint64_t term)
+{
+    raft_learn_commit(&group->raft, index, term);
+    carry_out(group, !engine_has_read(group->host->engine, group->patch_read));
 }
 
 void group_send_heartbeats(struct group *group)

@@ -79,6 +79,15 @@ struct told_time {
     int64_t applied_ms; /* in the newest one that is applied */
 };
 
+/* The ReadIndex rounds of this replica's own reads: cluster/node/read_index.c. */
+struct group_read_index {
+    uint64_t first, asked; /* the first round that has had this range, and the newest; 0: none has */
+    uint64_t applied; /* the newest round that is answered and applied */
+    uint64_t since_ns; /* since when a reply is due */
+    int64_t time_ms; /* the leader's time in the reply to `applied` */
+    bool has_failed; /* a reply was late, or of no use */
+};
+
 struct group {
     struct replica_host *host;
     uint16_t id;
@@ -125,6 +134,7 @@ struct group {
     uint64_t turn_read_index;
     ticket_t last_write;
     struct told_time told;
+    struct group_read_index read_index;
     struct incoming *incoming;
     struct index_hash hashes[HASHES_KEPT];
     uint32_t hash_at;
@@ -409,6 +419,8 @@ void cache_deinit(struct host_cache *cache);
 void group_on_message(struct replica_host *host, uint16_t from, const struct message *message);
 void group_on_append(struct replica_host *host, uint16_t from, const struct message *message);
 void group_mark_dirty(struct group *group);
+/* Follower: applies up to an entry that a leader has applied, if it has that entry and need not wait for the disk. */
+void group_learn_commit(struct group *group, uint64_t index, uint64_t term);
 /* Starts the round that this turn's reads wait for. */
 void group_start_read(struct group *group);
 /* Hands the leadership over, to the most advanced voter if `to` is 0. What is under way is finished first, and
@@ -521,6 +533,9 @@ bool group_readable(const struct group *group);
 void copy_note_damage(struct group *group, enum err err);
 /* This replica has all that it should: log and data. */
 bool copy_is_whole(const struct group *group);
+/* Returns the lower half of the term in which this replica follows `leader`, for raft_read_vouched(); 0: it does
+ * not. */
+uint32_t copy_vouched_term(const struct group *group, uint16_t leader);
 /* Leader: the peer has all that was committed a moment ago, or all that it was sent as a spare follower. */
 bool copy_of_peer_is_current(const struct group *group, const struct raft_progress *peer);
 /* Leader: the peer lives, is current, and has said that its copy is whole. */
@@ -539,6 +554,8 @@ static inline bool catchup_may_wait(const struct group *group, uint16_t to)
 }
 /* Leader: sends what followers lack; at the end of a turn. Spare followers get it only with `to_all`. */
 void catchup_send(struct group *group, bool to_all);
+/* Leader: sends a follower its entries now if it lacks some that are applied, also a spare one. */
+void catchup_send_applied(struct group *group, uint16_t to);
 void catchup_turn(struct replica_host *host);
 void catchup_tick(struct replica_host *host);
 /* The member (0: this one) has run a long command for `ns`, which the timeouts of snapshots must not count. */

@@ -1,3 +1,4 @@
+#include "base/tentative_read.h"
 #include "cluster/replica/replica.h"
 
 /* A ticket is in the ring until its outcome is known, and until that of all before it is. What leaves the ring was
@@ -18,7 +19,7 @@ static struct ticket_slot *slot_of(const struct replica_host *host, ticket_t tic
 ticket_t ticket_new(const struct group *group, uint16_t parts)
 {
     struct replica_host *host = group->host;
-    ASSERT(parts > 0);
+    ASSERT(parts > 0 && !in_read_phase());
     struct ticket_slot *slot = RING_ADD(&host->tickets.ring);
     if (slot == NULL) {
         /* a ticket that never is done: no reply leaves */

@@ -2,6 +2,7 @@
 
 #include "base/codec.h"
 #include "base/hash.h"
+#include "base/tentative_read.h"
 #include "cluster/net/packing.h"
 #include "cluster/replica/replica.h"
 
@@ -84,6 +85,7 @@ void wire_unknown(struct replica_host *host, uint16_t from, const char *what, ui
 static struct outbox *outbox_of(struct replica_host *host, uint16_t number)
 {
     struct host_wire *wire = &host->wire;
+    ASSERT(!in_read_phase());
     if (host->config.io->net.ctx == NULL || number == host->config.number) return NULL;
     if (number == 0 || number >= NET_BY_ADDRESS) return NULL;
     while (wire->outboxes.count <= number) {

@@ -9,6 +9,8 @@ bool call_goes_on(const struct call *call)
     const struct command *script = host->busy.script;
     const char *name = call->scripts_ns != NULL ? "exec" : call->command->name;
     ASSERT(!host->busy.is_serving);
+    if (in_read_phase())
+        return op_clock_ns(host) < host_scratch(host)->due_ns || !read_phase_gives_up();
     if (!node_command_goes_on(call->node, script != NULL ? script->name : name, script != NULL))
         return true;
     host->busy.has_begun = true;

@@ -93,7 +93,9 @@ bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key)
 
 void count_lookup(struct call *call, struct bytes key, enum err found)
 {
-    if (found == OK) {
+    if (in_read_phase()) {
+        ++*(found == OK ? &call->phase_reply->keys_found : &call->phase_reply->keys_missed);
+    } else if (found == OK) {
         call->host->keys_found += !call->is_counted;
     } else {
         call->host->keys_missed += !call->is_counted;
@@ -104,7 +106,7 @@ void count_lookup(struct call *call, struct bytes key, enum err found)
 enum err call_look(struct call *call, struct bytes key, struct value *value_out)
 {
     ASSERT(key.size <= KEY_SIZE_MAX);
-    progress_count(call->host->items++);
+    progress_count(host_scratch(call->host)->items++);
     if (call_mode(call)->get != NULL) return call_mode(call)->get(call, key, value_out);
     return node_get_in(
         call->node, call->view, call_range_of(call, key), call->bucket, key, value_out);
@@ -141,7 +143,7 @@ enum err call_get_any(struct call *call, struct bytes key, struct value *value_o
 enum err call_get_header(struct call *call, struct bytes key, struct value *value_out)
 {
     if (call_mode(call)->get != NULL) return call_get_any(call, key, value_out);
-    progress_count(call->host->items++);
+    progress_count(host_scratch(call->host)->items++);
     uint16_t range = call_range_of(call, key);
     TRY(end_lookup(
         call, key, node_get_header(call->node, call->view, range, call->bucket, key, value_out)));
@@ -181,6 +183,7 @@ void call_refuse_no_room(struct call *call, enum err err)
 
 void call_notify_now(struct call *call, uint32_t class, const char *event, struct bytes key)
 {
+    ASSERT(!in_read_phase());
     if (call_has(call, MODE_LEADERS) && !command_has(call->command, COMMAND_NAMES))
         exec_hooks.notify(call->host, class, event, call->bucket, key);
 }

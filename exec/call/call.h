@@ -15,7 +15,16 @@
 struct build_slice; /* exec/call/build.c */
 struct call_collections; /* exec/call/collections.c */
 struct call_wait; /* exec/call/wait.h */
+struct resp_queue; /* resp/resp_queue.h */
 struct staged_keys; /* modules/leaderless/staged.h */
+
+/* What a command has come to in a read phase (exec/dispatch/read_phase.h). */
+struct phase_reply {
+    struct bytes bytes;
+    uint64_t spent_ns;
+    uint32_t keys_found, keys_missed;
+    bool is_pending; /* it has read the pending view */
+};
 
 struct call {
     struct op_host *host;
@@ -27,6 +36,11 @@ struct call {
     uint32_t argc;
     const struct bytes *argv;
     size_t size; /* bytes of all arguments */
+    const struct resp_queue *queue; /* the client's input, in which the command is first; or NULL */
+    uint64_t input_end; /* resp_queue_first_end(); 0 without a queue */
+    int64_t now_ms; /* with PLAN_RUN_FOLLOWER: the leader's time */
+    /* In a read phase the command fills this in. On the loop it takes the place of the command's function. Or NULL. */
+    struct phase_reply *phase_reply;
     struct answer answer;
     uint16_t bucket;
     uint16_t range; /* the range of all its keys; 0: several, or not looked up */
@@ -251,6 +265,8 @@ struct call client_call(struct op_client *client, const struct command *command,
 const struct command *call_fenced(const struct call *call);
 /* Runs call->command. Only this function counts and times commands. It neither begins nor commits a transaction. */
 void call_run(struct call *call);
+/* Runs only the command's function, on a thread of a read phase. call_run() does the rest, with the reply. */
+void call_run_in_phase(struct call *call);
 /* Like call_run(), for a top-level reply: one that is too long becomes an error. */
 void call_run_limited(struct call *call);
 /* Adds a command that has run to the statistics; its reply begins at `before`. */

@@ -56,6 +56,16 @@ struct watched_key {
     struct watched_key *next;
 };
 
+/* The ReadIndex round that serves a client's reads: exec/dispatch/follower_read.h. */
+struct client_read_index {
+    uint64_t round; /* 0: none */
+    uint64_t input_end; /* it serves the commands up to this resp_queue.fed; 0: only the one that has waited */
+    uint16_t range; /* the one that a RETRY_READ_INDEX waits for */
+    uint8_t mixed; /* so many more pipelines are forwarded, because a recent one had a write */
+    bool spans_ranges; /* it waits for the whole round, so that the pipeline's replies leave in one write */
+    bool forwards_batches; /* a script or EXEC has given up; the next would probably run twice too */
+};
+
 enum { CLIENT_PLACE_MAX = 192 };
 
 /* What operations ask of a client's door. */
@@ -123,7 +133,13 @@ struct op_client {
     bool takes_stale; /* it reads what this node happens to have */
     bool no_touch; /* CLIENT NO-TOUCH: its reads do not count for eviction */
     bool reads_all; /* in a bucket of mode gossip it reads what all members have */
+    bool runs_singly; /* its queued commands form no series, because a rate limit counts each */
     struct node_reruns reruns; /* of the client's next command */
+    struct client_read_index read_index;
+    /* exec/dispatch/read_phase.h */
+    uint32_t read_ns; /* the average time of its recent reads */
+    uint32_t phase_job; /* the number of its job + 1, while it takes the replies; else 0 */
+    uint32_t skipped_phases; /* that are still to come */
     uint64_t disk_read; /* it waits for this disk read now; 0: for none */
     uint64_t random_seed; /* of that command: call_random(); 0: it has none yet */
     uint64_t paced_ns; /* when that command first got RETRY_WRITE; 0: it has not */
@@ -175,6 +191,12 @@ static inline uint64_t range_bit(uint16_t range)
 static inline bool client_is_versioned(const struct op_client *client)
 {
     return client->dialect == RESP_VERSIONED;
+}
+
+/* Returns whether its next reads probably run on this node's replicas, whichever node leads them. */
+static inline bool client_reads_replica(const struct op_client *client)
+{
+    return client->takes_stale || client->read_index.round != 0;
 }
 
 static inline bool client_is_in_subscribed_mode(const struct op_client *client)

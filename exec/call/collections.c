@@ -58,7 +58,7 @@ static void set_limits(struct call *call)
 struct work *call_work(struct call *call)
 {
     if (call->collections != NULL) return call->collections->work;
-    struct work *work = work_begin(call_expiry_ms(call), &call->host->spare_work);
+    struct work *work = work_begin(call_expiry_ms(call), &host_scratch(call->host)->spare_work);
     if (work == NULL) {
         reply_no_memory(call);
         return NULL;
@@ -230,12 +230,12 @@ static bool is_long_copy(
     enum { STEPS_PER_BYTE = 4 };
     struct part_store parts =
         part_store_of(call->host, call->view, node_range_of(call->node, bucket, key), bucket, key);
-    struct work *work = work_begin(node_now_ms(call->node), &call->host->spare_work);
+    struct work *work = work_begin(node_now_ms(call->node), &host_scratch(call->host)->spare_work);
     if (work == NULL) return false;
     struct bytes left = collection_copy_parts(work, &parts.store, value->bytes.at, NULL, NULL,
         collection_roots(work, value), direct_steps(call->host) / STEPS_PER_BYTE);
     bool is_long = left.size > 0 && work_error(work) == OK;
-    work_end(work, &call->host->spare_work);
+    work_end(work, &host_scratch(call->host)->spare_work);
     return is_long;
 }
 
@@ -317,10 +317,13 @@ static struct build_request request_of(const struct call *call)
 void *call_build(struct call *call)
 {
     if (work_error(call->collections->work) != OK) return NULL;
-    struct build *build = build_find(call, request_of(call));
+    /* a tentative read gives up where its build would begin */
+    struct build *build = tentative_read.is_running ? NULL : build_find(call, request_of(call));
     const struct opened *source = call->collections->first;
     call->collections->may_build = build == NULL && source != NULL && call_has(call, MODE_PAGES) &&
-        node_serves(call->node, source->parts.range) && build_may_begin(call, request_of(call));
+        (tentative_read.is_running ||
+            (node_serves(call->node, source->parts.range) &&
+                build_may_begin(call, request_of(call))));
     set_limits(call);
     return build == NULL ? NULL : build_state(build);
 }
@@ -331,6 +334,7 @@ static bool begin_own_build(struct call *call)
     struct buffer sources = {0};
     call->collections->may_build = false;
     set_limits(call);
+    if (tentative_read_gives_up()) return true;
     for (const struct opened *opened = call->collections->first; opened != NULL;
         opened = opened->next) {
         if (!opened->replaces) build_add_source(&sources, opened->parts.bucket, opened->parts.key);
@@ -525,5 +529,5 @@ void call_close_collections(struct call *call, size_t before)
         node_note_expired(call->node, opened->parts.range, node_now_ms(call->node));
     call->steps += work_steps(all->work);
     call->collections = NULL;
-    work_end(all->work, &call->host->spare_work);
+    work_end(all->work, &host_scratch(call->host)->spare_work);
 }

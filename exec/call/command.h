@@ -181,6 +181,14 @@ static inline bool command_needs_user(const struct command *command)
     return command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES) ||
         command->specs[0].target == SPEC_VISIBLE_KEYS || command->kind == KIND_SORT;
 }
+/* Returns whether the command does nothing but read the keys that it names or derives, so that any replica can run
+ * it. */
+static inline bool command_reads_keys(const struct command *command)
+{
+    const uint32_t wanted = COMMAND_READ | COMMAND_KEYS;
+    const uint32_t others = COMMAND_WRITE | COMMAND_NAMES | COMMAND_JOB | COMMAND_WRAPS;
+    return (command->flags & (wanted | others)) == wanted;
+}
 /* Whether the command, or the one that it wraps, may block with these arguments. */
 bool command_may_block(const struct command *command, uint32_t argc, const struct bytes *argv);
 /* It is about keys and their values, or names, whoever runs it; others are about a connection, or this node. */

@@ -90,7 +90,7 @@ static bool cursor_add(struct op_host *host, struct cursor *cursor, uint64_t id)
 
 uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_position *position)
 {
-    ASSERT(position->key_size <= KEY_SIZE_MAX);
+    ASSERT(position->key_size <= KEY_SIZE_MAX && !in_read_phase());
     size_t size = PLACE_HEAD + (size_t)position->key_size;
     struct cursor *cursor = calloc(1, sizeof *cursor + size);
     if (cursor == NULL) return 0;
@@ -117,6 +117,7 @@ uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_po
 bool cursor_find(
     struct op_host *host, uint16_t bucket, uint64_t id, struct node_position *position_out)
 {
+    ASSERT(!in_read_phase());
     struct cursor *cursor = cursor_use(host, id);
     if (cursor != NULL && cursor->size == 0) {
         cursor_free(host, cursor); /* the next command with this cursor asks again */

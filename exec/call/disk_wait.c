@@ -68,7 +68,7 @@ static uint64_t read_parts_ahead(const struct part_store *parts, struct bytes ke
 bool part_must_wait(struct part_store *parts, struct bytes key)
 {
     struct call *call = parts->waiter;
-    if (call == NULL) return false;
+    if (call == NULL || in_read_phase()) return false;
     if (++call->pages_read % WATCH_EVERY == 0) node_watch_faults(call->node);
     if (!node_is_cold(call->node) || (!call->may_start_over && call->pages_read < SEQUENTIAL_FROM))
         return false;

@@ -15,6 +15,8 @@ struct command_hooks {
     struct plan (*route)(struct call *call);
     /* Returns whether a READONLY client's command is better run on the local replica than at the leader. NULL: yes. */
     bool (*prefers_replica)(const struct call *call);
+    /* Returns whether a COMMAND_WRITE is certain to write nothing with these arguments. NULL: no. */
+    bool (*only_reads)(const struct call *call);
     /* Called on the node that is about to run the command. `call` is the command, its wrapper or its EXEC. */
     struct plan (*prepare)(
         struct call *call, const struct command *command, uint32_t argc, const struct bytes *argv);

@@ -6,8 +6,8 @@
 uint64_t op_hash_seed(struct op_host *host)
 {
     if (host->hash_seed == 0) {
-        prng_init(&host->random, host->seed ^ 0x5343414e);
-        host->hash_seed = prng_next(&host->random) | 1;
+        prng_init(&host_scratch(host)->random, host->seed ^ 0x5343414e);
+        host->hash_seed = prng_next(&host_scratch(host)->random) | 1;
     }
     return host->hash_seed;
 }
@@ -15,7 +15,7 @@ uint64_t op_hash_seed(struct op_host *host)
 uint64_t op_random(struct op_host *host, uint64_t most)
 {
     (void)op_hash_seed(host);
-    return most == 0 ? 0 : prng_below(&host->random, most);
+    return most == 0 ? 0 : prng_below(&host_scratch(host)->random, most);
 }
 
 bool op_in_time(struct op_host *host)
@@ -23,6 +23,7 @@ bool op_in_time(struct op_host *host)
     /* Time in each turn for the key walks of all clients, such as KEYS; they go on in the next turn. */
     enum { WALK_NS = 500000 };
     uint64_t now = op_clock_ns(host);
+    if (read_phase_gives_up()) return false;
     if (host->walk_turn != host->turn || host->walk_until_ns == 0) {
         host->walk_turn = host->turn;
         host->walk_until_ns = now + WALK_NS;

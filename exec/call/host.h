@@ -3,6 +3,7 @@
 
 #include "base/prng.h"
 #include "base/table.h"
+#include "base/tentative_read.h"
 #include "cluster/node/membership.h"
 #include "cluster/node/read.h"
 #include "exec/call/client.h"
@@ -41,6 +42,18 @@ struct busy {
     bool has_begun, is_serving;
 };
 
+/* What a command changes even if it only reads. Each thread of a read phase has its own, in separate cache lines. */
+enum { HOST_SCRATCH_SIZE = 128 };
+union host_scratch {
+    struct {
+        size_t items; /* for progress_count(): keys that were read, and elements of replies */
+        void *spare_work; /* memory for the next work on collections */
+        struct prng random; /* op_random()'s */
+        uint64_t due_ns; /* in a read phase: when the running command gives up */
+    };
+    uint8_t padding[HOST_SCRATCH_SIZE];
+};
+
 struct op_host {
     struct node *node;
     uint64_t seed;
@@ -55,7 +68,6 @@ struct op_host {
         plain_string_max; /* bytes above which an edit puts a string in pages; 0: the default */
     struct busy busy;
     uint32_t busy_threshold_ms; /* for host_leader_is_busy(); 0: never */
-    size_t items; /* for progress_count(): keys that were read, and elements of replies */
     const char *redis_version; /* NULL: REDIS_COMPATIBLE_VERSION */
     uint64_t gather_limit; /* bytes of a bucket that may gather itself into one range */
     uint32_t regroup_slice; /* bytes that a source reads for one round of copies; 0: the default */
@@ -102,19 +114,19 @@ struct op_host {
     uint64_t walk_until_ns;
     uint64_t sliced_ns; /* grows by the time of a build's slices when a call finds that build */
     uint64_t keys_found, keys_missed;
+    uint64_t follower_reads; /* commands that have run with PLAN_RUN_FOLLOWER */
     uint64_t keys_expired; /* by commands; node_expired_count() has the others */
     uint64_t fields_expired;
     uint64_t throttled; /* times that a command had to wait for room */
     struct list waiters; /* exec/call/waiter.h */
     uint64_t hash_seed; /* op_hash_seed()'s; 0: not drawn yet */
-    struct prng random; /* op_random()'s */
+    struct read_phases *phases; /* exec/dispatch/read_phase.h; NULL: it has none */
     struct {
         struct table by_id;
         struct list open, used; /* the oldest first */
         size_t open_bytes;
     } cursors; /* of SCAN */
     struct encoding_limits encodings; /* for OBJECT ENCODING */
-    void *spare_work; /* memory for the next work on collections */
     struct {
         bool used; /* some command has waited for keys */
         uint64_t count; /* of this node's clients that wait now */
@@ -140,12 +152,19 @@ struct op_host {
     } crossings[NODE_BUCKETS_MAX]; /* exec/call/crossings.h */
     /* exec/call/module.h */
     _Alignas(uint64_t) unsigned char module_states[MODULES_MAX][MODULE_STATE_SIZE];
+    union host_scratch scratch[1 + READ_PHASE_THREADS_MAX];
     struct timers timers;
     struct hll_count {
         uint64_t name;
         int64_t count;
     } hll_counts[HLL_COUNT_PAIRS][2]; /* commands/hyperloglog.c's; the newer of a pair first */
 };
+
+/* Returns that of the calling thread. */
+static inline union host_scratch *host_scratch(struct op_host *host)
+{
+    return &host->scratch[tentative_read.phase_thread];
+}
 
 /* Constant during one turn of the event loop, unlike op_clock_ns(). */
 static inline uint64_t op_turn_ns(const struct op_host *host)

@@ -26,7 +26,7 @@ static struct hints *hints_for(struct collection_store *store, uint64_t *scope_o
 {
     const struct part_store *parts = (struct part_store *)store;
     struct hints **hints = hints_in(parts->host);
-    if (!node_serves(parts->host->node, parts->range)) return NULL;
+    if (in_read_phase() || !node_serves(parts->host->node, parts->range)) return NULL;
     if (*hints == NULL) {
         struct engine_stats stats;
         engine_stats(node_engine(parts->host->node), &stats);

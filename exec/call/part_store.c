@@ -116,6 +116,7 @@ static void prefetch(struct collection_store *store, const uint8_t *keys, size_t
 {
     const struct part_store *parts = (struct part_store *)store;
     struct node *node = parts->host->node;
+    if (in_read_phase()) return;
     for (; count > 0; count--, keys += PART_KEY_SIZE)
         node_prefetch_add(node, part_bucket(parts), bytes_of(keys, PART_KEY_SIZE), true);
     node_prefetch(node);
@@ -142,14 +143,14 @@ enum err paged_string_show(struct op_host *host, uint16_t bucket, struct bytes k
     if (value->flags != PAGED_STRING) return OK;
     struct part_store parts =
         part_store_of(host, NODE_COMMITTED, node_range_of(host->node, bucket, key), bucket, key);
-    struct work *work = work_begin(0, &host->spare_work);
+    struct work *work = work_begin(0, &host_scratch(host)->spare_work);
     if (work == NULL) return ERR_NOMEM;
     struct collection *string = collection_open(work, &parts.store, value);
     size_t size = string != NULL ? paged_string_size(string) : SIZE_MAX;
     uint8_t *at = size <= VALUE_SIZE_MAX ? buffer_reserve(room, size) : NULL;
     if (at != NULL) paged_string_read(string, 0, size, at);
     enum err err = room->failed ? ERR_NOMEM : work_error(work);
-    work_end(work, &host->spare_work);
+    work_end(work, &host_scratch(host)->spare_work);
     if (err != OK || at == NULL) return err;
     value->bytes = bytes_of(at, size);
     value->flags = TYPE_STRING;
@@ -159,11 +160,12 @@ enum err paged_string_show(struct op_host *host, uint16_t bucket, struct bytes k
 bool hash_has_expired(struct part_store *parts, const struct value *value)
 {
     struct op_host *host = parts->host;
-    struct work *work = work_begin(node_expiry_ms(host->node, parts->bucket), &host->spare_work);
+    struct work *work =
+        work_begin(node_expiry_ms(host->node, parts->bucket), &host_scratch(host)->spare_work);
     if (work == NULL) return false;
     struct collection *hash = collection_open(work, &parts->store, value);
     bool gone = hash != NULL && collection_count(hash) == 0 && work_error(work) == OK;
-    work_end(work, &host->spare_work);
+    work_end(work, &host_scratch(host)->spare_work);
     if (gone) node_note_expired(host->node, parts->range, node_now_ms(host->node));
     return gone;
 }
@@ -296,7 +298,7 @@ bool chore_run(
     struct node *node = host->node;
     struct value chore;
     if (node_get_in(node, NODE_PENDING, range, bucket, key, &chore) != OK) return false;
-    struct work *work = work_begin(node_now_ms(node), &host->spare_work);
+    struct work *work = work_begin(node_now_ms(node), &host_scratch(host)->spare_work);
     if (work == NULL) return false;
     struct part_store parts =
         part_store_of(host, NODE_PENDING, range, stored_decode(bucket).owner, chore.bytes);
@@ -307,7 +309,7 @@ bool chore_run(
                            : due_ms == 0 && node_delete_in(node, range, bucket, key);
     /* the cursor must not pass members whose removal is aborted */
     if (!done && parts.purge != NULL) waiter_end(&parts.purge->waiter);
-    work_end(work, &host->spare_work);
+    work_end(work, &host_scratch(host)->spare_work);
     return done;
 }
 

@@ -6,6 +6,7 @@
 struct plan plan_refusef(const struct call *call, enum answer_error error, const char *format, ...)
 {
     char text[sizeof call->host->plan_text];
+    if (read_phase_gives_up()) return plan_refuse(error, "");
     TEXT_FORMAT(text, sizeof text, format);
     return plan_refuse(error, memcpy(call->host->plan_text, text, sizeof text));
 }

@@ -12,6 +12,7 @@ enum plan_action {
     /* The command runs on this node: */
     PLAN_RUN, /* as the leader of its keys, or it has none */
     PLAN_RUN_STALE, /* on this node's replica, for a READONLY client */
+    PLAN_RUN_FOLLOWER, /* on this node's replica, which has applied a read index that came after the command */
     PLAN_RUN_OR_BLOCK, /* as PLAN_RUN; if the command finds nothing, PLAN_BLOCK follows */
 
     PLAN_QUEUE, /* append it to the client's MULTI */
@@ -27,6 +28,11 @@ enum plan_action {
     PLAN_WAIT, /* nothing has happened: dispatch the command again later */
     PLAN_REFUSE, /* reply with an error */
 };
+
+static inline bool plan_runs_here(enum plan_action action)
+{
+    return action >= PLAN_RUN && action <= PLAN_RUN_OR_BLOCK;
+}
 
 /* Small enough to be returned in registers. */
 struct plan {

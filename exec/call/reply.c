@@ -159,7 +159,7 @@ bool client_reply_is_too_long(const struct op_client *client, size_t size)
 
 bool call_too_long(const struct call *call, size_t mark)
 {
-    progress_count(call->host->items++);
+    progress_count(host_scratch(call->host)->items++);
     size_t size = answer_size(&call->answer) - mark;
     if (!client_reply_is_too_long(call->client, size)) return false;
     client_note_long_reply(call->client, size);

@@ -17,7 +17,9 @@ enum __attribute__((packed)) retry_reason {
     RETRY_ORDER, /* earlier commands of the client must finish first */
     RETRY_METADATA, /* this node has yet to learn the cluster version, a bucket, a cursor or the like */
     RETRY_LEASE, /* a lease on a key or on the script catalog is held elsewhere */
-    RETRY_RELOCATE, /* a script has found that it must run at a range's leader */
+    RETRY_RELOCATE, /* a script has found that it must run at a range's leader, or a tentative read has given up */
+    RETRY_READ_INDEX, /* a read waits for its round: exec/dispatch/follower_read.h */
+    RETRY_LEADER, /* such a read has given up; op_submit() dispatches it again at once */
     RETRY_TIME, /* the work goes on in a later turn, or scripts are throttled */
     RETRY_PAUSE, /* CLIENT PAUSE */
 };

@@ -182,6 +182,38 @@ static inline bool passes_lock(struct call *call)
     return call_passes(call, plan_for_restore(call->host, call->range, bucket, flushes));
 }
 
+static inline void run_function(struct call *call)
+{
+    const struct phase_reply *reply = call->phase_reply;
+    if (reply == NULL) {
+        call->command->run(call);
+        return;
+    }
+    answer_again(&call->answer, reply->bytes);
+    call->host->keys_found += reply->keys_found;
+    call->host->keys_missed += reply->keys_missed;
+}
+
+void call_run_in_phase(struct call *call)
+{
+    struct value_arena *values = node_values(call->node);
+    size_t before = answer_size(&call->answer), mark = values->used;
+    ASSERT(in_read_phase() && command_reads_keys(call->command));
+    call->command->run(call);
+    if (call->collections != NULL) call_close_collections(call, before);
+    value_arena_release(values, mark);
+}
+
+/* The leader's copy of the data may be sound where a follower's is not. */
+static void end_tentative(struct call *call, size_t before)
+{
+    if (call->answer.error == ANSWER_DAMAGED) (void)tentative_read_gives_up();
+    /* a script or an EXEC has already stopped at the command that gave up */
+    if (!tentative_read.has_given_up || call->retry == RETRY_RELOCATE) return;
+    answer_back(&call->answer, before);
+    call_retry(call, RETRY_RELOCATE);
+}
+
 /* Raises op_host.depth; call_run() lowers it again. */
 static inline void run_body(struct call *call)
 {
@@ -191,9 +223,10 @@ static inline void run_body(struct call *call)
     if (call->wait != NULL && call->wait->is_over && command_has(call->command, COMMAND_BLOCKS)) {
         answer_null_array(&call->answer);
     } else if (passes_lock(call)) {
-        call->command->run(call);
+        run_function(call);
     }
     if (call->collections != NULL) call_close_collections(call, before);
+    if (tentative_read.is_running) end_tentative(call, before);
     value_arena_release(values, mark); /* or a script would hold all that it has read */
 }
 
@@ -222,6 +255,7 @@ void call_run(struct call *call)
 {
     struct op_host *host = call->host;
     ASSERT(call->command->run != NULL && !call->abort && call->retry == RETRY_NONE);
+    ASSERT(!in_read_phase());
     size_t before = answer_size(&call->answer);
     bool laps = host->lap_ns != 0 && host->depth == 0;
     uint64_t start_ns = laps ? host->lap_ns : op_clock_ns(host);
@@ -249,6 +283,7 @@ void call_run(struct call *call)
     if (spent_ns >= NODE_KEEPALIVE_MS * MILLISECOND && host->depth == 0) (void)call_goes_on(call);
     bool answered = call->retry == RETRY_NONE && !call_waits(call);
     if (answered) {
+        if (call->phase_reply != NULL) spent_ns += call->phase_reply->spent_ns;
         call->client->ran_ns += spent_ns;
         spent_ns += host->sliced_ns - sliced_ns;
         if (!call->is_counted) call_count(call, before, spent_ns);

@@ -186,12 +186,12 @@ void string_write(const struct string *string, uint64_t offset, struct bytes byt
 
 uint64_t string_size_in_header(struct op_host *host, struct bytes header)
 {
-    struct work *work = work_begin(0, &host->spare_work);
+    struct work *work = work_begin(0, &host_scratch(host)->spare_work);
     if (work == NULL) return 0;
     const struct collection *string =
         collection_open(work, NULL, &(struct value){.bytes = header, .flags = PAGED_STRING});
     uint64_t size = string != NULL ? paged_string_size(string) : 0;
-    work_end(work, &host->spare_work);
+    work_end(work, &host_scratch(host)->spare_work);
     return size;
 }
 
@@ -207,7 +207,7 @@ static bool copy_for_feeds(void *ctx, const struct effect *put)
     struct op_host *host = ctx;
     if (!needs_copy(host, put->range, put->bucket, put->key, put->value)) return false;
     struct part_store parts = part_store_of(host, NODE_PENDING, put->range, put->bucket, put->key);
-    struct work *work = work_begin(0, &host->spare_work);
+    struct work *work = work_begin(0, &host_scratch(host)->spare_work);
     if (work == NULL) return false;
     struct collection *string = collection_open(
         work, &parts.store, &(struct value){.bytes = put->value, .flags = PAGED_STRING});
@@ -215,7 +215,7 @@ static bool copy_for_feeds(void *ctx, const struct effect *put)
         string != NULL ? node_put_copy(host->node, *put, paged_string_size(string)) : NULL;
     if (at != NULL) paged_string_read(string, 0, paged_string_size(string), at);
     bool is_copied = at != NULL && work_error(work) == OK;
-    work_end(work, &host->spare_work);
+    work_end(work, &host_scratch(host)->spare_work);
     return is_copied;
 }
 
@@ -229,7 +229,7 @@ enum err string_log_whole(struct op_host *host, uint16_t range, uint16_t bucket,
         string_size_in_header(host, header->bytes) > VALUE_SIZE_MAX)
         return OK;
     struct part_store parts = part_store_of(host, NODE_PENDING, range, bucket, key);
-    struct work *work = work_begin(0, &host->spare_work);
+    struct work *work = work_begin(0, &host_scratch(host)->spare_work);
     if (work == NULL) return ERR_NOMEM;
     struct collection *string = collection_open(work, &parts.store, header);
     struct value plain = {.expires_ms = header->expires_ms};
@@ -237,7 +237,7 @@ enum err string_log_whole(struct op_host *host, uint16_t range, uint16_t bucket,
     enum err err = work_error(work);
     if (err == OK) err = node_admit(host->node, plain.bytes.size);
     if (err == OK && !node_put_instead(host->node, range, bucket, key, &plain)) err = ERR_TOO_LARGE;
-    work_end(work, &host->spare_work);
+    work_end(work, &host_scratch(host)->spare_work);
     return err;
 }
 

@@ -10,7 +10,7 @@
 void waiter_add(struct waiter *waiter, const struct waiter_kind *kind, struct op_host *host,
     struct op_client *client)
 {
-    ASSERT(waiter->kind == NULL);
+    ASSERT(waiter->kind == NULL && !in_read_phase());
     ASSERT_IF(client != NULL, client->host == host && client->door != NULL);
     *waiter = (struct waiter){.kind = kind, .host = host, .client = client};
     /* those of clients are ended first: they may own some of the node's */
@@ -253,6 +253,7 @@ void client_end_command(struct op_client *client)
     client->reruns = (struct node_reruns){0};
     client->random_seed = client->paced_ns = 0;
     client->is_counted = false;
+    if (client->read_index.input_end == 0) client->read_index.round = 0;
     if (client->limit != LIMIT_NONE) client_report_limit(client);
     pool_leave(client->host->pool, &client->reply_entry);
     LIST_EACH (&client->waiters, struct waiter, of_client, waiter) {

@@ -336,7 +336,7 @@ bool watched_changed(const struct op_client *client)
     struct node *node = client->host->node;
     for (const struct watched_key *key = client->watched; key != NULL; key = key->next) {
         const struct watch *watch = CONTAINER_OF(key, struct watch, base);
-        progress_count(client->host->items++);
+        progress_count(host_scratch(client->host)->items++);
         if (watch_version(node, key->bucket, buffer_view(&key->key)) != key->version ||
             watch->touched || is_unobserved(node, watch))
             return true;

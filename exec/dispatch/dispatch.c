@@ -391,7 +391,7 @@ static bool awaits_count(const struct call *call, const struct origin *origin)
 static inline __attribute__((always_inline)) struct plan check_ready(struct call *call,
     const struct origin *origin, const struct needs *needs, enum plan_action action)
 {
-    bool runs = action == PLAN_RUN || action == PLAN_RUN_STALE || action == PLAN_RUN_OR_BLOCK;
+    bool runs = plan_runs_here(action);
     if (!runs && action != PLAN_QUEUE && action != PLAN_SCATTER && action != PLAN_COORDINATE)
         return plan_of(PLAN_PASS);
     if (action != PLAN_COORDINATE && call_awaits_cursor(call)) return plan_wait(RETRY_METADATA);
@@ -406,7 +406,8 @@ static inline __attribute__((always_inline)) struct plan check_ready(struct call
         if ((needs->flags & COMMAND_COUNTS) != 0) PLAN_TRY(check_counted(call, needs));
         if (origin->leased != NULL) PLAN_TRY(acquire_lease(call, origin));
     }
-    bool writes_here = runs ? action != PLAN_RUN_STALE : needs->mode->coordinator != NULL;
+    bool writes_here = runs ? action != PLAN_RUN_STALE && action != PLAN_RUN_FOLLOWER
+                            : needs->mode->coordinator != NULL;
     if (!writes_here || !command_has(call->command, COMMAND_WRITE)) return plan_of(PLAN_PASS);
     /* the room for a forwarded batch was checked as a whole */
     if (needs->writer != NULL && !(origin->kind == FROM_PEER && call->in_exec))

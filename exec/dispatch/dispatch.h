@@ -64,6 +64,8 @@ struct plan dispatch_prepare(struct call *call);
 struct plan locate(struct call *call, struct origin *origin, const struct mode *mode);
 /* For a client's command whose keys are in call->range. */
 struct plan locate_in_range(struct call *call, bool allows_stale);
+/* Returns whether a READONLY client's command runs on this node's replica of call->range. */
+bool locate_takes_stale(const struct call *call);
 /* Returns the one range of the keys of a client's command or EXEC; 0: there is none. */
 uint16_t locate_range(const struct call *call);
 

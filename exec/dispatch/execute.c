@@ -487,7 +487,7 @@ static uint64_t prefetch_batch(struct context *context, uint32_t count)
     for (uint32_t i = 0; i < count && i < most; i++) {
         uint16_t bucket = codec_get_u16(&reader) % FORWARD_LOWEST_FLAG;
         if (!forward_get_arguments(&reader, arguments)) break;
-        op_prefetch_add(context->host, &leaves, bucket, arguments->argc, arguments->argv);
+        op_prefetch_add(context->host, &leaves, bucket, arguments->argc, arguments->argv, false);
     }
     leaf_hints_flush(context->host, &leaves);
     return node_prefetch(node);

@@ -5,6 +5,7 @@
 #include "exec/call/watch.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
+#include "exec/dispatch/follower_read.h"
 #include "exec/dispatch/gather.h"
 #include "exec/dispatch/pipeline.h"
 #include "exec/dispatch/redirect.h"
@@ -12,10 +13,11 @@
 
 /* Where a command runs.
  *
- * Each key has a range, and each range a leader. A command whose keys are in one range runs at that leader. A few
- * commands, such as MGET, may have keys in several ranges and are split. The others wait until their buckets are
- * gathered into one range, or get CROSSSLOT. A command about all keys asks all ranges. A node that is alone leads all
- * ranges and has one WAL, so it runs any command as a whole.
+ * Each key has a range, and each range a leader. A command whose keys are in one range runs at that leader, unless it
+ * only reads and this node has a replica (exec/dispatch/follower_read.h). A few commands, such as MGET, may have keys
+ * in several ranges and are split. The others wait until their buckets are gathered into one range, or get CROSSSLOT.
+ * A command about all keys asks all ranges. A node that is alone leads all ranges and has one WAL, so it runs any
+ * command as a whole.
  *
  * Only a client's command can be sent elsewhere. For a forwarded command and for one of a script the range is given,
  * and this file only checks that the keys are there. */
@@ -93,7 +95,7 @@ static struct plan run_or_forward(const struct call *call)
     return plan_of(here ? PLAN_RUN : PLAN_FORWARD);
 }
 
-static bool stale_wanted(const struct call *call)
+bool locate_takes_stale(const struct call *call)
 {
     const struct op_client *client = call->client;
     const struct command_hooks *hooks = call->command->hooks;
@@ -111,12 +113,16 @@ struct plan locate_in_range(struct call *call, bool allows_stale)
     const struct op_client *client = call->client;
     bool watch = command_is_watch(call->command);
     ASSERT(call->range != 0);
-    if (allows_stale && stale_wanted(call)) return plan_of(PLAN_RUN_STALE);
+    if (allows_stale && locate_takes_stale(call)) return plan_of(PLAN_RUN_STALE);
     /* WATCH inside MULTI only replies with an error */
-    if ((watch && client->multi.is_open) || node_serves(call->node, call->range))
+    if (watch && client->multi.is_open) return plan_of(PLAN_RUN);
+    if (node_serves(call->node, call->range)) {
+        if (client->read_index.round != 0) PLAN_TRY(follower_read_plan(call));
         return plan_of(PLAN_RUN);
+    }
     /* a transaction that has begun through this node goes on through it */
     if (!watch || client->watched == NULL) PLAN_TRY(redirect_command(call));
+    PLAN_TRY(follower_read_plan(call));
     /* a pipeline would send a large command alone too, and keep a second copy of it */
     bool is_large = call->size > PIPELINE_BYTES_MAX && !client->direct && !call->overtaken &&
         !client->in_flight;
@@ -127,9 +133,11 @@ static struct plan locate_keys(struct call *call, bool pipelined)
 {
     if (!find_range(call, &call->range)) {
         call->range = 0;
-        if (command_has(call->command, COMMAND_SPREADS))
-            return plan_of(gather_is_complete(call) ? PLAN_PIPELINE : PLAN_RUN);
-        return pipelined ? plan_wait(RETRY_ORDER) : confirm_spread(call, gather_bucket(call));
+        if (!command_has(call->command, COMMAND_SPREADS))
+            return pipelined ? plan_wait(RETRY_ORDER) : confirm_spread(call, gather_bucket(call));
+        if (!gather_is_complete(call)) return plan_of(PLAN_RUN);
+        if (!pipelined) PLAN_TRY(follower_read_plan(call));
+        return plan_of(PLAN_PIPELINE);
     }
     if (call->range == 0) return plan_of(PLAN_RUN);
     if (!pipelined) return locate_in_range(call, true);
@@ -147,6 +155,8 @@ static struct plan locate_exec(struct call *call)
         PLAN_TRY(dispatch_prepare(call));
         call->range = transaction_probe(client);
     }
+    if (call->range != 0 && !node_serves(call->node, call->range))
+        PLAN_TRY(follower_read_plan(call));
     return run_or_forward(call);
 }
 
@@ -351,6 +361,11 @@ static struct plan locate_for_script(
     if (!command_has(call->command, COMMAND_KEYS | COMMAND_KEYSPACE)) return plan_of(PLAN_RUN);
     if (mode->coordinator != NULL) return plan_refuse(ANSWER_NOT_IN_MODE, SCRIPTS_NEED_LEADER_TEXT);
     if (script->place != 0 || mode->leases != NULL) return check_script_lease(call, script);
+    /* the follower has checked only the script's own bucket and range */
+    if (tentative_read.is_running &&
+        (call->bucket != script->bucket || !find_range(call, &range) ||
+            (range != 0 && range != script->range)))
+        return plan_wait(RETRY_RELOCATE);
     check_crossing(call, origin);
     if (script->range == 0 && alone) {
         uint16_t *first = script->in_exec ? &call->client->exec_range : &origin->first_range;

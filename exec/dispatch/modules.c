@@ -5,6 +5,7 @@
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/op.h"
+#include "exec/dispatch/read_phase.h"
 
 /* The table of modules (exec/call/module.h), and the functions that pass the node's events to them. */
 
@@ -259,8 +260,11 @@ void op_close(struct op_host *host)
         table.closing_order[i]->close(host);
     }
     ASSERT(host->waiters.count == 0 && host->blocks.count == 0);
-    free(host->spare_work);
-    host->spare_work = NULL;
+    read_phases_close(host);
+    for (size_t i = 0; i < sizeof host->scratch / sizeof *host->scratch; i++) {
+        free(host->scratch[i].spare_work);
+        host->scratch[i].spare_work = NULL;
+    }
     free(host->once_tags);
     host->once_tags = NULL;
 }

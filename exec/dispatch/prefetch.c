@@ -65,9 +65,9 @@ static inline void add_keys(struct op_host *host, struct leaf_batch *leaves, uin
 }
 
 void op_prefetch_add(struct op_host *host, struct leaf_batch *leaves, uint16_t bucket,
-    uint32_t argc, const struct bytes *argv)
+    uint32_t argc, const struct bytes *argv, bool is_certain)
 {
-    add_keys(host, leaves, bucket, argc, argv, false);
+    add_keys(host, leaves, bucket, argc, argv, is_certain);
 }
 
 bool prefetch_must_wait(struct call *call)
@@ -77,11 +77,14 @@ bool prefetch_must_wait(struct call *call)
     if (call->client->reruns.disk_waits >= KEY_WAITS_MAX) return false;
     struct leaf_batch leaves;
     leaves.count = 0;
-    add_keys(call->host, &leaves, call->bucket, call->argc, call->argv, call->client->takes_stale);
+    bool is_certain = client_reads_replica(call->client);
+    add_keys(call->host, &leaves, call->bucket, call->argc, call->argv, is_certain);
     if (command_has(call->command, COMMAND_EXEC)) {
         QUEUE_EACH (call->client, queued) {
-            if (queued->command != NULL)
-                op_prefetch_add(call->host, &leaves, queued->bucket, queued->argc, queued->argv);
+            if (queued->command != NULL) {
+                op_prefetch_add(
+                    call->host, &leaves, queued->bucket, queued->argc, queued->argv, is_certain);
+            }
         }
     }
     leaf_hints_flush(call->host, &leaves);

@@ -10,10 +10,12 @@
 #include "exec/call/waiter.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/dispatch.h"
+#include "exec/dispatch/follower_read.h"
 #include "exec/dispatch/forward.h"
 #include "exec/dispatch/op.h"
 #include "exec/dispatch/pipeline.h"
 #include "exec/dispatch/prefetch.h"
+#include "exec/dispatch/read_phase.h"
 #include "exec/dispatch/series.h"
 #include "exec/dispatch/transaction.h"
 
@@ -78,20 +80,23 @@ static inline bool run_write(struct call *call)
     return true;
 }
 
-/* Runs a command without a transaction. The reply to a `stale` read waits for nothing. */
-static bool run_other(struct call *call, bool stale)
+/* Runs a command without a transaction. Only with PLAN_RUN does the reply to a read wait for a ticket. */
+static bool run_other(struct call *call, enum plan_action action)
 {
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
+    uint64_t ran_ns = client->ran_ns;
     bool own = client->awaits_own;
+    own |= call->phase_reply != NULL && call->phase_reply->is_pending;
     bool reads = command_has(call->command, COMMAND_READ);
     call->view = own ? NODE_PENDING : NODE_COMMITTED;
     call->read_pending = own && reads;
-    call_run_limited(call);
+    (action == PLAN_RUN_FOLLOWER ? follower_read_run : call_run_limited)(call);
     if (call->retry != RETRY_NONE) {
         answer_back(&call->answer, before);
         return false;
     }
+    if (reads && call->host->phases != NULL) read_phase_note(client, client->ran_ns - ran_ns);
     /* a command such as SELECT may wait for other nodes, and replies when it unblocks the client */
     if (client->blocked) return true;
     if (call_waits(call)) return true;
@@ -99,7 +104,7 @@ static bool run_other(struct call *call, bool stale)
         !client->multi.is_open)
         transaction_note_refusal(client, call->command, call->answer.error);
     ticket_t ticket = 0;
-    if (!stale && (call->read_pending || reads))
+    if (action == PLAN_RUN && (call->read_pending || reads))
         ticket = call_read_ticket(call, call->read_pending ? NODE_PENDING : NODE_COMMITTED);
     client->door->answered(client, before, ticket);
     return true;
@@ -107,7 +112,7 @@ static bool run_other(struct call *call, bool stale)
 
 static inline bool run_here(struct call *call)
 {
-    return command_has(call->command, COMMAND_WRITE) ? run_write(call) : run_other(call, false);
+    return command_has(call->command, COMMAND_WRITE) ? run_write(call) : run_other(call, PLAN_RUN);
 }
 
 static bool run_or_block(struct call *call)
@@ -157,7 +162,8 @@ static inline __attribute__((always_inline)) bool carry_out(struct call *call, s
     case PLAN_RUN:
         return run_here(call);
     case PLAN_RUN_STALE:
-        return run_other(call, true);
+    case PLAN_RUN_FOLLOWER:
+        return run_other(call, plan.action);
     case PLAN_RUN_OR_BLOCK:
         return run_or_block(call);
     case PLAN_QUEUE:
@@ -225,8 +231,8 @@ static void recognize_watch(struct call *call)
     transaction_note_watch(call->client, call->argc, call->argv);
 }
 
-/* Returns how many commands were taken. `queue` may be NULL. */
-static uint32_t submit(struct call *call, const struct resp_queue *queue)
+/* Returns how many commands were taken. */
+static uint32_t submit(struct call *call)
 {
     struct op_client *client = call->client;
     size_t before = answer_size(&call->answer);
@@ -241,12 +247,13 @@ static uint32_t submit(struct call *call, const struct resp_queue *queue)
     if (command_is_watch(call->command) && client->known)
         transaction_note_watch(client, call->argc, call->argv);
     struct plan plan = dispatch(call, &(struct origin){.kind = FROM_CLIENT});
-    bool runs_here = plan.action == PLAN_RUN || plan.action == PLAN_RUN_OR_BLOCK ||
-        plan.action == PLAN_RUN_STALE;
-    if (runs_here && prefetch_must_wait(call)) return defer(call, RETRY_DISK);
+    bool runs_here = plan_runs_here(plan.action);
+    if (runs_here && client->phase_job != 0) read_phase_take_reply(call, plan.action);
+    bool has_work = runs_here && call->phase_reply == NULL;
+    if (has_work && prefetch_must_wait(call)) return defer(call, RETRY_DISK);
     bool may_repeat = call->command->kind == KIND_EDIT || call->command->kind == KIND_LOOKUP;
-    if (queue != NULL && plan.action == PLAN_RUN && may_repeat) {
-        uint32_t count = series_run(call, queue);
+    if (has_work && call->queue != NULL && plan.action == PLAN_RUN && may_repeat && !client->runs_singly) {
+        uint32_t count = series_run(call, call->queue);
         if (count > 0) return count;
     }
     for (;;) {
@@ -292,11 +299,27 @@ static bool is_paced_too_long(struct op_client *client)
     return now_ns - client->paced_ns >= (uint64_t)NODE_PACED_MS_MAX * 1000000;
 }
 
-static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size,
-    const struct resp_queue *queue)
+static inline struct call first_call(struct op_client *client, uint32_t argc,
+    const struct bytes *argv, size_t size, const struct resp_queue *queue)
 {
     struct call call = client_call(client, NULL, argc, argv);
     call.size = size;
+    call.queue = queue;
+    call.input_end = queue != NULL ? resp_queue_first_end(queue) : 0;
+    return call;
+}
+
+/* A round that was sent before any other command of the client has ended could hide that command from later reads. */
+static bool keeps_round(const struct call *call)
+{
+    return call->command != NULL && command_has(call->command, COMMAND_READ) &&
+        !call->client->in_flight && !call->client->blocked;
+}
+
+static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes *argv, size_t size,
+    const struct resp_queue *queue)
+{
+    struct call call = first_call(client, argc, argv, size, queue);
     if (client->blocked) return 0; /* not every door waits to be told */
     if (node_is_draining(call.node)) return 0;
     struct pool_entry *entry = &client->reply_entry;
@@ -311,7 +334,11 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
     if (call.host->blocks.used) node_serve_stays(call.node);
     if (call.host->given != NULL && client->retry == RETRY_NONE)
         call.host->given(call.host->ctx, &call);
-    uint32_t taken = client->in_flight ? join_flight(&call) : submit(&call, queue);
+    uint32_t taken = client->in_flight ? join_flight(&call) : submit(&call);
+    if (call.retry == RETRY_LEADER) {
+        call = first_call(client, argc, argv, size, queue);
+        taken = submit(&call);
+    }
     ASSERT((taken > 0) == (call.retry == RETRY_NONE));
     ASSERT_IF(call.retry == RETRY_DISK, client->disk_read != 0);
     if (call.retry != RETRY_WRITE && call.retry != RETRY_DISK) client->paced_ns = 0;
@@ -326,6 +353,7 @@ static uint32_t take(struct op_client *client, uint32_t argc, const struct bytes
         pool_leave(call.host->pool, entry);
     client->retry = call.retry;
     if (taken > 0) client->bucket_checked = false;
+    if (taken > 0 && !keeps_round(&call)) client->read_index.round = 0;
     if (taken > 0) client_end_command(client);
     host_end_busy(call.host);
     return taken;

@@ -315,7 +315,7 @@ uint16_t transaction_probe(struct op_client *client)
 static struct plan check_goes_on(const struct call *call, size_t mark, size_t before)
 {
     if (call->retry == RETRY_LAYOUT || call->retry == RETRY_BUILD || call->retry == RETRY_DISK ||
-        call->retry == RETRY_WRITE ||
+        call->retry == RETRY_WRITE || call->retry == RETRY_RELOCATE ||
         (call->retry == RETRY_TIME && node_script_is_interrupted(call->node)))
         return plan_wait(call->retry);
     if (call->abort && call->retry != RETRY_NONE) {
@@ -354,8 +354,9 @@ static struct plan run_queue(struct call *exec, const struct queued_command *que
         /* SELECT and HELLO may be among the commands, but they are not forwarded */
         struct call one = queued_call(exec->client, queued, &scripts_ns);
         if (forwarded) one.bucket = queued->bucket;
+        if (tentative_read.is_running) one.view = NODE_COMMITTED;
         /* a script's keys need not be among its arguments */
-        if (forwarded || command_has(one.command, COMMAND_SCRIPT)) one.range = exec->range;
+        if (forwarded || tentative_read.is_running || command_has(one.command, COMMAND_SCRIPT)) one.range = exec->range;
         one.execution = exec->execution;
         one.mode = exec->mode;
         one.place = exec->place;
@@ -395,7 +396,7 @@ struct plan transaction_run(struct call *exec, const struct queued_command *queu
 static void run_exec(struct call *call)
 {
     struct op_client *client = call->client;
-    ASSERT(call->view == NODE_PENDING && !call->in_exec);
+    ASSERT((call->view == NODE_PENDING || tentative_read.is_running) && !call->in_exec);
     if (!client->multi.is_open) {
         reply_error(call, "EXEC without MULTI");
         return;

@@ -355,7 +355,15 @@ static struct plan eval_prepare(
     return follow(call, copy_need_script(scripts->copy, &sha, need), need);
 }
 
-const struct command_hooks eval_hooks = {
-    .receive = eval_receive, .prepare = eval_prepare, .probe = eval_probe};
+static bool eval_only_reads(const struct call *call)
+{
+    return command_has(call->command, COMMAND_SCRIPT) &&
+        eval_has_no_writes_flag(call->host, call->command, call->argv[1]);
+}
+
+const struct command_hooks eval_hooks = {.receive = eval_receive,
+    .only_reads = eval_only_reads,
+    .prepare = eval_prepare,
+    .probe = eval_probe};
 
 struct module lua_module = {.close = eval_close, .requests = {[FORWARD_CATALOG] = eval_execute}};

@@ -507,11 +507,11 @@ static enum expired_fields expired_fields(struct call *call, struct bytes key)
         return FIELDS_NONE;
     struct part_store parts =
         part_store_of(host, call->view, call_range_of(call, key), call->bucket, key);
-    struct work *work = work_begin(node_now_ms(host->node), &host->spare_work);
+    struct work *work = work_begin(node_now_ms(host->node), &host_scratch(host)->spare_work);
     if (work == NULL) return FIELDS_NONE;
     struct collection *hash = collection_open(work, &parts.store, &value);
     int64_t due_ms = hash == NULL ? 0 : collection_next_expiry(hash);
-    work_end(work, &host->spare_work);
+    work_end(work, &host_scratch(host)->spare_work);
     if (due_ms == 0 || due_ms > call_expiry_ms(call)) return FIELDS_NONE;
     return hash_has_expired(&parts, &value) ? FIELDS_ALL : FIELDS_SOME;
 }

@@ -191,7 +191,7 @@ bool quota_is_awaited(const struct node_execution *execution)
 bool quota_key_use(struct call *call, struct bytes key, struct heat_use *use_out)
 {
     const struct book *book = book_of(call->host, call->bucket);
-    if (book == NULL || book->evictor == NULL) return false;
+    if (book == NULL || book->evictor == NULL || read_phase_gives_up()) return false;
     call->host->quotas->peeks = true;
     *use_out = evictor_use_of(book->evictor, key);
     return true;

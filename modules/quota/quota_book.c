@@ -52,10 +52,13 @@ static void take_stock(struct book *book)
     ledger_add_up(ledger);
     book->drift = node_use_drift(node, book->bucket);
     book->turn = book->host->turn;
+    book->lead_changes = node_lead_changes(node);
 }
 
 static bool leads_the_same(const struct book *book)
 {
+    /* the node's drift also has that of a range which it has led only in between */
+    if (book->lead_changes != node_lead_changes(book->host->node)) return false;
     for (uint32_t id = book->ledger.first; id <= book->ledger.last; id++) {
         const struct ledger_range *range = ledger_range(&book->ledger, (uint16_t)id);
         if (term_of(book->host->node, id) != (range->own ? range->term : 0)) return false;

@@ -28,6 +28,7 @@ struct book {
     struct evictor *evictor; /* NULL: the bucket does not evict */
     struct quota_amount drift; /* node_use_drift() that is in the ledger */
     uint32_t turn; /* the turn of the last check which ranges this node leads */
+    uint64_t lead_changes; /* node_lead_changes() when the ledger last took their counts */
     bool counts; /* some of those ranges are still counting */
     uint64_t coldest; /* the rank from the last search */
     uint64_t asked_ns;

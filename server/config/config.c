@@ -121,6 +121,9 @@ const struct option_spec config_settings[CONFIG_SETTINGS + 1] = {
     {"io-threads", "N|auto", OPTION_NUMBER, FIELD(server.io_threads), "auto",
         "threads for the network I/O and parsing of clients; auto uses none on up to 2 cores",
         .most = IO_THREADS_MAX, .or_auto = true},
+    {"read-phase-us", "MICROSECONDS", OPTION_MICROS, FIELD(server.read_phase_us), "100",
+        "the I/O threads help to run reads when a turn has this much work; off for never",
+        .most = UINT64_MAX},
     {"requirepass", "SECRET", OPTION_SECRET, FIELD(password), "",
         "password of all clients, plain or as `duramen passwd` prints it; other users of the "
         "machine can see flags, so prefer password-file"},

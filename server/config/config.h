@@ -14,7 +14,7 @@
 
 enum config_origin { CONFIG_DEFAULT, CONFIG_FOLDER, CONFIG_FILE, CONFIG_ENVIRONMENT, CONFIG_FLAG };
 
-enum { CONFIG_SETTINGS = 74, CONFIG_VALUE_MAX = OPTION_TEXT_MAX, CONFIG_FILE_MAX = 1 << 20 };
+enum { CONFIG_SETTINGS = 75, CONFIG_VALUE_MAX = OPTION_TEXT_MAX, CONFIG_FILE_MAX = 1 << 20 };
 
 struct config_value {
     char *text; /* as it was meant (base/text.h), checked; addresses in full form; NULL: unset */

@@ -2,6 +2,7 @@
 #include "server/config/machine.h"
 
 #include <inttypes.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -16,6 +17,7 @@ struct limit {
     const char *name;
     const char *period; /* the file with the divisor, if that has one of its own */
     const char *key; /* the word before the limit, in a file of many lines */
+    bool rounds_down;
 };
 
 /* Reads up to two numbers. The others stay as they are: "max", or no file. */
@@ -38,7 +40,8 @@ static uint64_t read_limit(const char *folder, const struct limit *kind)
     int64_t limit = -1, period = 1;
     read_numbers(folder, kind->name, kind->key, &limit, &period);
     if (kind->period != NULL) read_numbers(folder, kind->period, NULL, &period, &period);
-    return limit <= 0 || period <= 0 ? UINT64_MAX : (uint64_t)((limit - 1) / period + 1);
+    if (limit <= 0 || period <= 0) return UINT64_MAX;
+    return (uint64_t)(kind->rounds_down ? limit / period : (limit - 1) / period + 1);
 }
 
 /* The least limit of the group and those around it. In a container the path may be that of the host, of which only the
@@ -100,10 +103,20 @@ uint64_t machine_memory(const char *root)
     return bytes;
 }
 
+static uint32_t cpus_within_quota(const char *root, bool rounds_down)
+{
+    const struct limit v2 = {"", .name = "cpu.max", .rounds_down = rounds_down};
+    const struct limit v1 = {
+        "cpu", "cpu.cfs_quota_us", .period = "cpu.cfs_period_us", .rounds_down = rounds_down};
+    return cpus_assumed((uint32_t)within_groups(root, v1, within_groups(root, v2, cpus_allowed())));
+}
+
 uint32_t machine_cpus(const char *root)
 {
-    uint64_t least = within_groups(root, (struct limit){"", .name = "cpu.max"}, cpus_allowed());
-    least = within_groups(
-        root, (struct limit){"cpu", "cpu.cfs_quota_us", .period = "cpu.cfs_period_us"}, least);
-    return cpus_assumed((uint32_t)least);
+    return cpus_within_quota(root, false);
+}
+
+uint32_t machine_whole_cpus(const char *root)
+{
+    return cpus_within_quota(root, true);
 }

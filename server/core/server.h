@@ -61,7 +61,9 @@ struct server_config {
     enum log_io log_io;
     char *io; /* "auto", "uring" or "posix": of the loop */
     uint64_t io_threads; /* UINT64_MAX: by the number of CPUs */
+    uint64_t read_phase_us; /* the least work of a read phase; UINT64_MAX: there are none */
     uint32_t cpus; /* that the process may use; at least 1 */
+    uint32_t whole_cpus; /* the same, with a quota rounded down; may be 0 */
     char *cluster_secret_file; /* shared by all nodes; needed where --peer is not loopback */
     uint32_t join_timeout_s;
     uint32_t deadline_ms; /* of a request that needs other nodes */
@@ -282,6 +284,7 @@ struct server {
     struct list held; /* with replies that wait for a ticket */
     struct list dirty; /* with something for the end of the turn: output, or to be closed */
     struct list paused; /* to be tried again */
+    struct list readers; /* paused until the next read phase: server/redis/readers.h */
     struct list batch; /* their input runs before this turn ends: server/redis/batch.h */
     struct list strangers; /* have not given the password; newest first */
     struct list visited; /* by sessions_tick(), the next one first */

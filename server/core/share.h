@@ -38,6 +38,11 @@ static inline void share_add_command(struct share *share, uint32_t argc)
     enum { ARGUMENT_NS = 200 };
     share->weight_ns += (argc + 1) * (uint64_t)ARGUMENT_NS;
 }
+/* Adds time that the connection's commands have taken in a read phase, which has held the loop too. */
+static inline void share_add_phase(struct share *share, uint64_t spent_ns)
+{
+    share->began_ns -= spent_ns;
+}
 /* `spent_ns` is the caller's measurement, without `weight_ns`. */
 void share_end(struct server *server, struct share *share, uint64_t spent_ns);
 /* Starts the pause that is due after a large command, if any. */

@@ -78,9 +78,10 @@ bool request_submit(struct request *request, uint32_t argc, const struct bytes *
         request->throttled = false;
     } else if (client->retry == RETRY_LAYOUT || client->retry == RETRY_BUILD ||
         client->retry == RETRY_DISK || client->retry == RETRY_WRITE ||
-        client->retry == RETRY_MEMORY || node_is_draining(client->host->node)) {
+        client->retry == RETRY_MEMORY || client->retry == RETRY_READ_INDEX ||
+        node_is_draining(client->host->node)) {
         request->throttled = false;
-        /* the dispatcher limits this wait, or a build, a disk read or the next turn ends it */
+        /* the dispatcher limits this wait, or a build, a disk read, a leader or the next turn ends it */
         request_defer(request);
     } else {
         request_wait_for_room(request);

@@ -83,12 +83,15 @@ struct io_thread {
     enum err opened; /* ERR_AGAIN: not yet */
     struct loop *loop; /* constant once it is opened */
     struct inbox *filling;
+    void (*work)(void *ctx, uint32_t number); /* offered by io_threads_run(); or NULL */
+    void *work_ctx;
+    bool is_working;
     /* the main thread's */
     uint32_t streams;
     struct inbox *emptying[2]; /* by loop.is_nested */
     struct inbox inboxes[3];
     /* the I/O thread's */
-    bool has_posted;
+    bool has_posted, has_offer;
 };
 
 static size_t event_size(const struct event *event)
@@ -232,9 +235,27 @@ static void on_wake(void *ctx)
     thread_lock(&io->thread);
     if (io->thread.stop) loop_stop(io->loop);
     pass_orders(io, SHARED, TAKEN);
+    io->has_offer = io->work != NULL;
     thread_unlock(&io->thread);
     for (struct loop_remote *remote; (remote = pop_orders(io, TAKEN, &bits)) != NULL;)
         obey(remote, bits);
+}
+
+static void take_offer(struct io_thread *io)
+{
+    io->has_offer = false;
+    thread_lock(&io->thread);
+    void (*work)(void *ctx, uint32_t number) = io->work;
+    io->work = NULL;
+    if (work != NULL) {
+        io->is_working = true;
+        thread_unlock(&io->thread);
+        work(io->work_ctx, (uint32_t)(io - io->main->io_threads) + 1);
+        thread_lock(&io->thread);
+        io->is_working = false;
+        thread_wake(&io->thread);
+    }
+    thread_unlock(&io->thread);
 }
 
 static bool on_turn_end(void *ctx)
@@ -242,6 +263,7 @@ static bool on_turn_end(void *ctx)
     struct io_thread *io = ctx;
     if (io->has_posted) loop_wake(io->main);
     io->has_posted = false;
+    if (io->has_offer) take_offer(io);
     return false;
 }
 
@@ -410,14 +432,36 @@ void io_threads_flush(struct loop *loop)
     }
 }
 
+void io_threads_run(
+    struct loop *loop, uint32_t threads, void (*work)(void *ctx, uint32_t number), void *ctx)
+{
+    ASSERT(threads > 0 && threads - 1 <= loop->io_thread_count);
+    struct io_thread *end = loop->io_threads + (threads - 1);
+    for (struct io_thread *io = loop->io_threads; io < end; io++) {
+        thread_lock(&io->thread);
+        io->work = work;
+        io->work_ctx = ctx;
+        thread_unlock(&io->thread);
+        loop_wake(io->loop);
+    }
+    work(ctx, 0);
+    for (struct io_thread *io = loop->io_threads; io < end; io++) {
+        thread_lock(&io->thread);
+        io->work = NULL;
+        while (io->is_working)
+            thread_wait(&io->thread);
+        thread_unlock(&io->thread);
+    }
+}
+
 static enum err start_thread(struct io_thread *io)
 {
     io->opened = ERR_AGAIN;
     io->filling = &io->inboxes[0];
     io->emptying[0] = &io->inboxes[1];
     io->emptying[1] = &io->inboxes[2];
-    TRY(thread_start(&io->thread,
-        (struct thread_config){.name = io->name, .run = run, .ctx = io, .no_signals = true}));
+    /* in a read phase the thread must survive the SIGBUS of a damaged page */
+    TRY(thread_start(&io->thread, (struct thread_config){.name = io->name, .run = run, .ctx = io}));
     thread_lock(&io->thread);
     while (io->opened == ERR_AGAIN)
         thread_wait(&io->thread);

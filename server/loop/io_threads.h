@@ -15,6 +15,10 @@ enum {
 /* Starts the threads, which serve all streams that start later. loop_close() ends them, also after an error. They
  * share `receive_bytes`, which is as in loop_config. */
 enum err io_threads_start(struct loop *loop, uint32_t count, size_t receive_bytes) MUST_CHECK;
+/* Calls work(ctx, 0), and offers work(ctx, number) to the I/O threads with the numbers 1 to `threads` - 1. Returns when
+ * all calls have returned. A thread that has not begun when work(ctx, 0) returns is left out. */
+void io_threads_run(
+    struct loop *loop, uint32_t threads, void (*work)(void *ctx, uint32_t number), void *ctx);
 /* 0: the loop serves its streams itself. */
 uint32_t io_threads_count(const struct loop *loop);
 /* These two take the number of a thread: 0 is the loop's own, and the I/O threads count from 1. */

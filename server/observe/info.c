@@ -7,6 +7,7 @@
 #include "exec/call/watch.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/key_counts.h"
+#include "exec/dispatch/read_phase.h"
 #include "modules/acl/sight.h"
 #include "modules/lua/eval.h"
 #include "modules/pubsub/messages.h"
@@ -84,6 +85,8 @@ static void info_server(struct buffer *out, struct server *server, const struct 
     FIELD("uptime_in_days", "%llu", U(sample->uptime_s / 86400));
     FIELD("io", "%s", loop_name(server->loop));
     FIELD("io_threads", "%u", io_threads_count(server->loop));
+    FIELD("read_phases", "%llu", U(read_phase_stats(&server->op).phases));
+    FIELD("read_phase_commands", "%llu", U(read_phase_stats(&server->op).commands));
 }
 
 static void info_clients(struct buffer *out, struct server *server, const struct sample *sample)
@@ -241,6 +244,7 @@ static void info_replication(struct buffer *out, struct server *server, const st
     FIELD("leader_changes", "%llu", U(stats.leader_changes));
     FIELD("forwarded", "%llu", U(stats.forwarded));
     FIELD("executed", "%llu", U(stats.executed));
+    FIELD("follower_reads", "%llu", U(server->op.follower_reads));
     FIELD("unknown_outcomes", "%llu", U(stats.unknown));
     struct leaderless_stats quorum = report_quorum(server);
     FIELD("quorum_reads", "%llu", U(quorum.reads));

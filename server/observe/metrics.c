@@ -4,6 +4,7 @@
 
 #include "cluster/node/backup.h"
 #include "exec/dispatch/block.h"
+#include "exec/dispatch/read_phase.h"
 #include "modules/acl/users.h"
 #include "modules/jobs/job.h"
 #include "modules/lua/eval.h"
@@ -120,6 +121,15 @@ static void metrics_process(struct buffer *out, struct server *server, const str
         buffer_printf(out, "duramen_thread_cpu_seconds_total{thread=\"%s\"} %.6f\n",
             io_threads_name(server->loop, i), (double)io_threads_cpu_ns(server->loop, i) / 1e9);
     }
+    struct read_phase_stats phases = read_phase_stats(&server->op);
+    counter(out, "read_phases_total", "Read phases.", phases.phases);
+    counter(out, "read_phase_commands_total", "Commands run in read phases.", phases.commands);
+    counter(out, "read_phase_repeats_total", "Commands that left a read phase for the main thread.",
+        phases.repeated);
+    about(out, "read_phase_cpu_seconds_total", "counter",
+        "CPU time of the main thread within read phases.");
+    buffer_printf(
+        out, "duramen_read_phase_cpu_seconds_total %.6f\n", (double)phases.loop_cpu_ns / 1e9);
     gauge(out, "disk_free_bytes", "Free space on the file system of the data directory.",
         sample->disk_free);
     gauge(out, "disk_size_bytes", "Size of the file system of the data directory.",
@@ -431,6 +441,8 @@ static void metrics_cluster(struct buffer *out, struct server *server)
     counter(out, "config_changes_total", "Changes of a range's replicas begun here.",
         stats.config_changes);
     counter(out, "forwarded_total", "Requests sent to other nodes.", stats.forwarded);
+    counter(out, "follower_reads_total", "Reads served here after a ReadIndex round.",
+        server->op.follower_reads);
     counter(out, "executed_total", "Forwarded requests that were executed here.", stats.executed);
     counter(out, "unknown_outcomes_total", "Requests whose outcome is unknown.", stats.unknown);
     counter(out, "writes_resent_total", "Writes sent again because their outcome was not known.",

@@ -13,11 +13,11 @@ static void note_keys(const struct session *session)
     const struct resp_queue *queue = &session->conn.queue;
     struct leaf_batch leaves;
     leaves.count = 0;
-    for (uint32_t i = 0; i < queue->end; i++) {
+    for (uint32_t i = queue->next; i < queue->end; i++) {
         const struct resp_command *command = &queue->commands[i];
         if (command->result != RESP_COMMAND || command->argc == 0) continue;
         op_prefetch_add(&session->server->op, &leaves, session->client.bucket, command->argc,
-            resp_queue_argv(queue, command));
+            resp_queue_argv(queue, command), client_reads_replica(&session->client));
     }
     leaf_hints_flush(&session->server->op, &leaves);
 }
@@ -25,9 +25,9 @@ static void note_keys(const struct session *session)
 void batch_prefetch_own(const struct session *session)
 {
     const struct resp_queue *queue = &session->conn.queue;
-    const struct resp_command *first = queue->commands;
+    const struct resp_command *first = &queue->commands[queue->next];
     if (!session->client.known || first->result != RESP_COMMAND) return;
-    if (queue->end == 1 && first->argc <= FEW_ARGUMENTS) return;
+    if (queue->next + 1 == queue->end && first->argc <= FEW_ARGUMENTS) return;
     note_keys(session);
     node_prefetch(session->server->node);
 }

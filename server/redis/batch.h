@@ -6,7 +6,7 @@
 /* Prefetching for RESP clients. A pipeline has enough keys to be prefetched by itself. The short input of other clients
  * waits in server->batch, at most until the turn ends, so that the keys of all of them are prefetched together. */
 
-/* Prefetches the keys of the commands that were just parsed, if there are several. */
+/* Prefetches the keys of the parsed commands, if there are several. */
 void batch_prefetch_own(const struct session *session);
 /* Offers the new input of a session that could run it now. True: the batch has taken it. */
 bool batch_join(struct session *session);

@@ -120,6 +120,8 @@ void session_take_input(struct session *session);
 bool session_save_input(struct session *session);
 /* Tries those again that could not go on; from on_wake and on_tick, for a millisecond. */
 void sessions_retry(struct server *server);
+/* Runs a read phase (server/redis/readers.h). Sessions that remain in server->readers need another turn. */
+void sessions_run_readers(struct server *server);
 /* From within a long command: refuses the commands that have waited too long, and sends replies. */
 void sessions_serve_while_busy(struct server *server);
 /* After a long command: ends the waits of clients that have disconnected meanwhile. */

@@ -4,10 +4,13 @@
 #include "cluster/node/prefetch.h"
 #include "exec/call/busy.h"
 #include "exec/dispatch/block.h"
+#include "exec/dispatch/follower_read.h"
+#include "exec/dispatch/read_phase.h"
 #include "modules/acl/users_requests.h"
 #include "server/observe/probe.h"
 #include "server/redis/batch.h"
 #include "server/redis/command.h"
+#include "server/redis/readers.h"
 #include "server/redis/sentinel.h"
 #include "server/redis/session_internal.h"
 #include "server/redis/tracking.h"
@@ -96,8 +99,17 @@ static uint32_t submit(struct session *session, const struct resp_command *comma
         !session_admit(session, argc, argv, &done))
         return done;
     if (session->tracker != NULL) return tracking_submit(session, argc, argv, command->size);
-    return limited ? op_submit(&session->client, argc, argv, command->size)
-                   : op_submit_queued(&session->client, &session->conn.queue);
+    session->client.runs_singly = limited;
+    return op_submit_queued(&session->client, &session->conn.queue);
+}
+
+/* Reads that wait for a ReadIndex round are prefetched after the wait. */
+static bool is_time_to_prefetch(const struct session *session, bool has_parsed)
+{
+    const struct op_client *client = &session->client;
+    if (session->server->op.busy.is_serving || client->phase_job != 0) return false;
+    if (client->retry == RETRY_READ_INDEX) return true;
+    return has_parsed && !follower_read_will_wait(client, &session->conn.queue);
 }
 
 /* Runs queued commands for about `most_ns`, which includes the estimated cost of their arguments. */
@@ -105,13 +117,14 @@ static void run_commands(struct session *session, uint64_t most_ns)
 {
     struct server *server = session->server;
     struct resp_queue *queue = &session->conn.queue;
-    while (queue->input.size > 0 && !stopped(session)) {
+    for (bool is_first = true; queue->input.size > 0 && !stopped(session); is_first = false) {
         if (session_output_crowded(session)) {
             session_wait_for_retry(session);
             break;
         }
         bool finishes_multi = session->open_bytes > 0 && session->open_bytes < SHORT_MULTI_BYTES;
-        if (session->client.ran_ns + session->share.weight_ns >= most_ns && !finishes_multi) {
+        if (session->client.ran_ns + session->share.weight_ns >= most_ns && !finishes_multi &&
+            read_phase_unused_ns(&session->client) == 0) {
             session_wait_for_retry(session);
             loop_wake(server->loop); /* on with it when others have had their turn */
             break;
@@ -126,7 +139,8 @@ static void run_commands(struct session *session, uint64_t most_ns)
         const struct resp_command *command =
             resp_queue_first(queue, &server->limits[session->client.known]);
         if (command == NULL) return;
-        if (parses && !server->op.busy.is_serving) batch_prefetch_own(session);
+        if ((parses || is_first) && server->op.phases != NULL && readers_join(session)) return;
+        if (is_time_to_prefetch(session, parses)) batch_prefetch_own(session);
         switch (command->result) {
         case RESP_COMMAND:
             share_add_command(&session->share, command->argc);
@@ -192,6 +206,8 @@ static void run_slice(struct session *session)
     uint64_t left_ns = slice_ns > session->turn_ns ? slice_ns - session->turn_ns : 0;
     session->client.ran_ns = 0;
     share_begin(server, &session->share);
+    if (session->client.phase_job != 0)
+        share_add_phase(&session->share, read_phase_unused_ns(&session->client));
     server->op.lap_ns = op_clock_ns(&server->op);
     run_commands(session, left_ns);
     server->op.lap_ns = 0;
@@ -333,6 +349,17 @@ void session_continue(struct session *session)
     session_settle(session);
 }
 
+void sessions_run_readers(struct server *server)
+{
+    if (server->readers.count == 0) return;
+    readers_run(server);
+    for (struct op_client *client; (client = read_phase_next_client(&server->op)) != NULL;) {
+        struct session *session = session_of_client(client);
+        list_remove(&session->in_paused);
+        session_continue(session);
+    }
+}
+
 void sessions_retry(struct server *server)
 {
     sessions_pace_input(server);
@@ -342,7 +369,8 @@ void sessions_retry(struct server *server)
     for (size_t left = server->paused.count; left > 0 && server->paused.count > 0; left--) {
         struct session *session = LIST_HEAD_OF(&server->paused, struct session, in_paused);
         list_remove(&session->in_paused);
-        if (!node_has_read(server->node, session->client.disk_read)) {
+        if (!node_has_read(server->node, session->client.disk_read) ||
+            follower_read_waits(&session->client)) {
             list_append(&server->paused, &session->in_paused);
             continue;
         }
@@ -369,6 +397,8 @@ void sessions_serve_while_busy(struct server *server)
         list_remove(&session->in_batch);
         session_wait_for_retry(session);
     }
+    LIST_EACH (&server->readers, struct session, in_paused, session)
+        list_move_last(&server->paused, &session->in_paused);
     for (size_t left = server->paused.count; left > 0 && server->paused.count > 0; left--) {
         struct session *session = LIST_HEAD_OF(&server->paused, struct session, in_paused);
         list_move_last(&server->paused, &session->in_paused);

@@ -514,6 +514,14 @@ class Node:
             pass
         return self.process.wait(timeout=60)
 
+    def damage_value(self, value: bytes) -> None:
+        """Flips a bit of a value of the stopped node, wherever the store's file has it."""
+        with open(os.path.join(self.data, "db", "data.mdb"), "r+b") as file:
+            content = file.read()
+            check(value in content, "the value is in the store", self.data, value)
+            file.seek(0)
+            file.write(content.replace(value, bytes([value[0] ^ 1]) + value[1:]))
+
     def term(self, seconds=120.0):
         """SIGTERM, as an operator stops a node; returns the exit code."""
         self.signal(signal.SIGTERM)

@@ -5,10 +5,11 @@
 #include "cluster/node/past.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/read.h"
+#include "cluster/node/read_index.h"
 #include "cluster/node/txn.h"
 #include "cluster/node/whole_values.h"
 
-/* The fake node has no large transactions, no long commands and no estimated counts. */
+/* The fake node has no large transactions, no long commands, no estimated counts and no reads at followers. */
 
 void node_txn_allow_large(struct node *node)
 {
@@ -248,4 +249,50 @@ uint64_t node_estimate(struct node *node, uint16_t only_range, uint16_t bucket, 
 bool node_counted_roughly(struct node *node)
 {
     return node_counted(node);
+}
+
+bool node_leads(const struct node *node, uint16_t range)
+{
+    return node_serves(node, range);
+}
+
+uint64_t node_lead_changes(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
+uint64_t node_next_read_round(const struct node *node)
+{
+    (void)node;
+    return 1;
+}
+
+uint32_t node_next_read_round_size(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
+enum read_index_state node_read_index(const struct node *node, uint16_t range, uint64_t round)
+{
+    (void)node, (void)range, (void)round;
+    return READ_INDEX_UNUSABLE;
+}
+
+bool node_read_round_is_open(const struct node *node, uint64_t round)
+{
+    (void)node, (void)round;
+    UNREACHABLE();
+}
+
+void node_ask_read_index(struct node *node, uint16_t range)
+{
+    (void)node, (void)range;
+}
+
+int64_t node_read_index_time_ms(const struct node *node, uint16_t range)
+{
+    (void)node, (void)range;
+    UNREACHABLE();
 }

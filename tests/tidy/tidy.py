@@ -26,7 +26,7 @@ TYPES = "types types/collection/collection.h types/collection/stream.h types/col
 NODE_API = "".join("cluster/node/%s.h " % name for name in "node bucket level membership read request txn".split())
 CALL = STORE + TYPES + NODE_API + "resp exec/wire cluster/node/past.h cluster/node/chore.h " \
     "cluster/node/whole_values.h " \
-    "cluster/node/prefetch.h cluster/node/keepalive.h " \
+    "cluster/node/prefetch.h cluster/node/keepalive.h cluster/node/read_index.h " \
     "cluster/node/regroup.h cluster/node/usage.h cluster/node/users.h "
 EXEC = CALL + "exec/call exec/dispatch "
 ACL = "modules/acl modules/acl/rules/acl.h "
@@ -163,7 +163,8 @@ BANNED = {
 }
 # What changes the state of a range's Raft core: whoever calls it has to do what the core wants then.
 STEPS = "step tick clock hint_down propose propose_config persisted compact installed append_sent snapshot_begin " \
-        "snapshot_end peer_restarted read_round drop_lease transfer step_down set_faulty set_passive ready_clear"
+        "snapshot_end peer_restarted read_round learn_commit drop_lease transfer step_down set_faulty " \
+        "set_passive ready_clear"
 BANNED.update(("raft_" + step, "cluster/replica/group.c steps the core, and brings out what it wants")
               for step in STEPS.split())
 STEPS_ALLOWED = r"cluster/(raft/.*|replica/group\.c)|sim/.*|tests/.*"

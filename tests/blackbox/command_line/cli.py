@@ -218,7 +218,7 @@ def test_every_setting_has_flag_variable_and_key():
                "idle-timeout": "5m", "notify-keyspace-events": "KEA", "slowlog-us": "off", "slowlog-len": "9", "enable-debug-command": "yes",
                "join-timeout": "5m", "cluster-secret-file": "/somewhere/secret", "deadline-ms": "500", "leases": "yes", "routing": "chord",
                "redis-cluster": "yes", "jobs-dir": "/somewhere", "jobs-timeout": "5m", "script-timeout": "50ms", "script-memory": "1GiB",
-               "gather-limit": "1GiB", "io-threads": "3", "databases": "256", "initial-layout": "spread", "follow-clients": "no",
+               "gather-limit": "1GiB", "io-threads": "3", "read-phase-us": "70", "databases": "256", "initial-layout": "spread", "follow-clients": "no",
                "busy-reply-threshold": "70", "audit-log": "syslog", "user": "nobody:nogroup", "seccomp": "no", "core-dumps": "yes",
                "scrub": "no", "compression": "no", "accept-loss": "77", "accept-older-copy": "yes",
                "rescue": "yes", "sentinel-names": "shop,jobs", "allowed-hosts": "a.example,b", "log-level": "debug",

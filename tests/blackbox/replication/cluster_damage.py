@@ -204,16 +204,6 @@ def test_damaged_node_heals():
     print("outcomes: %s" % dict(tally))
 
 
-def damage_value(node, value):
-    """Flips a bit of a stored value, wherever the store's file has it."""
-    path = os.path.join(node.data, "db", "data.mdb")
-    with open(path, "r+b") as file:
-        content = file.read()
-        check(value in content, "the value is in the store", node.name, value)
-        file.seek(0)
-        file.write(content.replace(value, bytes([value[0] ^ 1]) + value[1:]))
-
-
 def test_a_value_is_damaged_on_every_node():
     """Another one on each, of one range: no replica is whole, and all values come back on all of them."""
     values = {b"{same}%d" % i: b"the value number %d" % i for i in range(3)}
@@ -230,7 +220,7 @@ def test_a_value_is_damaged_on_every_node():
         for node in cluster:
             check(node.term() == 0, "stop")
         for node, value in zip(cluster, values.values()):
-            damage_value(node, value)
+            node.damage_value(value)
         for node in cluster:
             node.start()
         eventually(lambda: all(reads(node) == list(values.values()) for node in cluster), 60, "all values are mended")

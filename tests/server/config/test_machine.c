@@ -61,6 +61,9 @@ Test(machine, a_quota_limits_the_cpus)
     cr_assert_eq(machine_cpus(root), all);
     write_file(root, "/sys/fs/cgroup/pod/cpu.max", "50000 100000\n");
     cr_assert_eq(machine_cpus(root), 1);
+    write_file(root, "/sys/fs/cgroup/pod/cpu.max", "150000 100000\n");
+    cr_assert_eq(machine_cpus(root), all < 2 ? all : 2);
+    cr_assert_eq(machine_whole_cpus(root), 1);
     cr_assert_eq(nftw(root, remove_one, 16, FTW_DEPTH | FTW_PHYS), 0);
 }
 
