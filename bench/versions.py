@@ -13,6 +13,7 @@ import statistics
 import subprocess
 
 from bench.cluster.nodes import Cluster
+from bench.cluster.ring import let_leads_spread
 from bench.cluster.suite import ClusterLab
 from bench.runner.lab import Failure, Skip, wait_until_calm
 from bench.runner.main import Suite
@@ -77,6 +78,8 @@ LOADS = {
     "follower-put-10": at_follower(*SET, "--clients", 10),
     "follower-put-10-pipeline-64": at_follower(*SET, "--clients", 10, "--pipeline", 64),
     "follower-get-50": at_follower(*GET, "--clients", 50),
+    "follower-mixed-50": at_follower("--workload", "mixed", "--ratio", "1:1", "--clients", 50),
+    "follower-mixed-10-pipeline-16": at_follower("--workload", "mixed", "--ratio", "1:10", "--clients", 10, "--pipeline", 16),
     "follower-cpu-put-50": follower_cpu(*SET, "--clients", 50),
     "follower-cpu-put-10-pipeline-64": follower_cpu(*SET, "--clients", 10, "--pipeline", 64),
     "follower-cpu-put-10-16KB": follower_cpu(*SET, "--clients", 10, *LARGE),
@@ -130,6 +133,7 @@ class Version:
             self.addresses[kind] = address, http
         else:
             cluster = Cluster(self.lab, self.name, 3)
+            let_leads_spread(cluster)  # or the follower may become the leader during a row
             leader = cluster.leader()
             follower = next(node for node in cluster.nodes if node is not leader)
             self.leader = leader.name

@@ -8,9 +8,11 @@ import shutil
 import statistics
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from bench.cluster import nodes, ring
+from bench.peers.one_core import output_of
 from bench.runner.lab import Failure, Skip
 from bench.runner.table import Row
 
@@ -46,20 +48,40 @@ def busiest_seconds(lab: Any, cluster: Any) -> float:
     return float(max(now - then for now, then in zip(nodes.processor_of(cluster), before)) / result["operations"])
 
 
+def separate_seconds(lab: Any, clusters: list[Any]) -> float:
+    """The same for independent clusters under load at once. They share only the CPUs, so this is the best that nine nodes can show."""
+    def puts(cluster: Any) -> int:
+        report = output_of([lab.program, "bench", "--node", cluster.resp(), *put_flags(lab, "--pipeline", 16, "--clients", 48),
+                            "--no-progress", "--json", "-"])
+        return int(json.JSONDecoder().raw_decode(report)[0]["results"][0]["operations"])
+
+    def used() -> list[float]:
+        return [seconds for cluster in clusters for seconds in nodes.processor_of(cluster)]
+
+    before = used()
+    with ThreadPoolExecutor(len(clusters)) as pool:
+        operations = sum(pool.map(puts, clusters))
+    return max(now - then for now, then in zip(used(), before)) / operations
+
+
 def scale_out_rows(lab: Any) -> Iterator[Any]:
     lab.stop_shared()
     clusters = {size: nodes.Cluster(lab, f"of{size}-", size, copies=3, settings=nodes.SPREAD) for size in (3, 6, 9)}
-    for cluster in clusters.values():
+    separate = [clusters[3], *(nodes.Cluster(lab, f"apart{i}-", 3, settings=nodes.SPREAD) for i in range(2))]
+    for cluster in (*clusters.values(), *separate[1:]):
         if not ring.let_leads_spread(cluster):
             raise Failure(f"the nodes lead {ring.leads_of(cluster)} ranges, and that stays so")
         cluster.wait_whole(3)
         lab.at_node(cluster.resp(), "--load-only", "--keys", lab.options.keys)
     rounds = [{size: busiest_seconds(lab, cluster) for size, cluster in clusters.items()} for _ in range(lab.rounds)]
+    control = statistics.median(separate_seconds(lab, separate) for _ in range(lab.rounds)) * 1e6
     lab.stop_shared()
     micros = {size: statistics.median(each[size] for each in rounds) * 1e6 for size in clusters}
     for size, target in ((6, 1.8), (9, 2.6)):
         yield Row("scale-out", f"the busiest node's CPU time for a put, pipeline 16: three nodes against {size}",
                   f"{micros[3]:.1f} µs", f"{micros[size]:.1f} µs", micros[3] / micros[size], target)
+    yield Row("scale-out", "the control: three nodes against three separate clusters of three", f"{micros[3]:.1f} µs", f"{control:.1f} µs",
+              micros[3] / control, 2.6)
 
 
 ROWS = {"calls": calls_rows, "scale-out": scale_out_rows}

@@ -16,7 +16,7 @@ import subprocess
 import sys
 import time
 
-from bench.cluster import costs, gather, jobs, leaderless, own, ring, valkey
+from bench.cluster import costs, gather, jobs, leaderless, own, reads, ring, valkey
 from bench.cluster.nodes import (Cluster, Node, link_is_up, load_of, p99_row, processor_of, rate_of, rate_row, rounds_of, seconds,
                                  start_with_replicas, wait_for)
 from bench.cluster.probe import Probe
@@ -480,6 +480,7 @@ ROWS = {
     "join": join_rows,
     **valkey.ROWS,
     **costs.ROWS,
+    **reads.ROWS,
     **ring.ROWS,
     **own.ROWS,
     **leaderless.ROWS,

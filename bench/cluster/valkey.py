@@ -1,4 +1,4 @@
-"""Rows about three nodes beside a Valkey with two replicas: `appendfsync always` on all three, and no WAIT.
+"""Rows about three nodes beside a Valkey with two replicas: `appendfsync always` on all three, and no WAIT but in `set-p99`.
 
 A row's name says how its clients reach the keys: `leader` and `follower` by that node of a gathered bucket, `leases` by the
 leader of a cluster with --leases, and `spread` by one node of a spread bucket.
@@ -9,7 +9,7 @@ import statistics
 from collections.abc import Iterator
 from typing import Any
 
-from bench.cluster.nodes import SPREAD, start_with_replicas
+from bench.cluster.nodes import SPREAD, load_of, p99_row, rate_of, rounds_of, start_with_replicas
 from bench.peers import one_core
 from bench.runner.main import Rows
 from bench.runner.table import Row, count
@@ -73,4 +73,21 @@ def rows_of(way: str, name: str, load: Load) -> Rows:
     return rows
 
 
+def p99_rows(lab: Any) -> Iterator[Any]:
+    """With WAIT 1, Valkey too has each write on two nodes before its client goes on."""
+    one_core.require_valkey(lab)
+    cluster = lab.cluster()
+    leader = cluster.leader()
+    valkey = lab.shared_once("valkey", lambda: start_valkeys(lab)).address
+    flags = ("--workload", "set", "--clients", 50)
+    rate = round(statistics.median(rate_of(load_of(lab, valkey, *flags, "--wait", 1)()) for _ in range(3)) / 2)
+    entries = {"the leader": leader.resp, "a follower": next(node for node in cluster.nodes if node is not leader).resp}
+    results = rounds_of(lab, "set-p99", {"valkey": load_of(lab, valkey, *flags, "--wait", 1, "--rate", rate),
+                                         **{way: load_of(lab, address, *flags, "--rate", rate) for way, address in entries.items()}})
+    for way in entries:
+        yield p99_row("set-p99", f"p99 of {count(rate)} SETs a second through {way}, against SET and WAIT 1", results[way],
+                      results["valkey"], 0.7, "Valkey")
+
+
 ROWS = {f"{way}-{name}": rows_of(way, f"{way}-{name}", load) for way in SETTINGS for name, load in LOADS.items() if way in load.targets}
+ROWS["set-p99"] = p99_rows

@@ -19,7 +19,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from bench.cluster.nodes import Cluster, wait_for
+from bench.cluster.nodes import Cluster, start_with_replicas, wait_for
 from bench.runner.client import ask
 from bench.runner.lab import ROOT, Failure, Skip, anonymous_bytes, folder_bytes, processor_seconds
 from bench.runner.main import Rows, Suite
@@ -74,10 +74,17 @@ def rate_rows(work: str, what: str, target: float, of_three: float = 0) -> Rows:
         ours, theirs = median(results["duramen"]), median(results["Valkey"])
         yield Row(work, f"{what}, against Valkey", f"{count(ours)}/s", f"{count(theirs)}/s", ours / theirs, target)
         if of_three:
+            primary, valkeys = start_with_replicas(lab, work, lab.options.valkey)
             with three_nodes(lab) as cluster:
-                three = median([load(lab, work, cluster.resp().split(","), lab.seconds) for _ in range(lab.rounds)])
+                pairs = [[load(lab, work, addresses, lab.seconds) for addresses in (cluster.resp().split(","), [primary])]
+                         for _ in range(lab.rounds)]
+            for process in valkeys:
+                lab.stop(process)
+            three, replicated = (median(side) for side in zip(*pairs))
             yield Row(work, "the same through three nodes, against Valkey", f"{count(three)}/s", f"{count(theirs)}/s",
                       three / theirs, of_three)
+            yield Row(work, "the same through three nodes, against Valkey with two replicas", f"{count(three)}/s",
+                      f"{count(replicated)}/s", three / replicated, 1.0)
     return rows
 
 
