@@ -358,6 +358,9 @@ value may stand in quotes.
 *--io-threads* N|auto, DURAMEN_IO_THREADS, default auto
 	threads for the network I/O and parsing of clients; auto uses none on up to 2 cores
 
+*--read-phase-us* MICROSECONDS, DURAMEN_READ_PHASE_US, default 100
+	the I/O threads help to run reads when a turn has this much work; off for never
+
 *--requirepass* SECRET, DURAMEN_REQUIREPASS
 	password of all clients, plain or as `duramen passwd` prints it; other users of the machine can see flags, so prefer password-file
 
