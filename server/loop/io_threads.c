@@ -16,6 +16,8 @@
  * thread under one lock. Events are copied into an inbox of fixed size, which the main thread swaps for an empty one
  * in each turn. While the inbox is full the I/O thread waits, and TCP pushes back on the clients.
  *
+ * A wake-up is a system call. So the main thread wakes only one of the threads that have work, and that wakes the others.
+ *
  * ORDER_CLOSE is a stream's last order, and EVENT_CLOSED its last event. The main thread then frees the stream's
  * socket and TLS state, so the owner can ask for addresses and certificates until on_closed. */
 
@@ -85,6 +87,7 @@ struct io_thread {
     struct inbox *filling;
     void (*work)(void *ctx, uint32_t number); /* offered by io_threads_run(); or NULL */
     void *work_ctx;
+    uint64_t others_to_wake; /* a bit for each thread */
     bool is_working;
     /* the main thread's */
     uint32_t streams;
@@ -135,6 +138,19 @@ static struct loop_remote *remote_of(struct loop_stream *wire)
     return CONTAINER_OF(wire, struct loop_remote, wire);
 }
 
+/* Under the lock, which it releases meanwhile. The others have higher numbers, so they stop after this thread. */
+static void wake_others(struct io_thread *io)
+{
+    while (io->others_to_wake != 0) {
+        uint64_t set = io->others_to_wake;
+        io->others_to_wake = 0;
+        thread_unlock(&io->thread);
+        for (; set != 0; set &= set - 1)
+            loop_wake(io->main->io_threads[__builtin_ctzll(set)].loop);
+        thread_lock(&io->thread);
+    }
+}
+
 static void post(struct event event, const uint32_t *scan, const uint8_t *data)
 {
     struct io_thread *io = event.remote->io;
@@ -145,7 +161,8 @@ static void post(struct event event, const uint32_t *scan, const uint8_t *data)
     thread_lock(&io->thread);
     while (io->filling->size + size > INBOX_SIZE && !io->thread.stop) {
         loop_wake(io->main);
-        thread_wait(&io->thread);
+        if (io->others_to_wake == 0) thread_wait(&io->thread);
+        wake_others(io);
     }
     if (!io->thread.stop) {
         uint8_t *at = io->filling->at + io->filling->size;
@@ -233,6 +250,7 @@ static void on_wake(void *ctx)
     struct io_thread *io = ctx;
     uint32_t bits;
     thread_lock(&io->thread);
+    wake_others(io);
     if (io->thread.stop) loop_stop(io->loop);
     pass_orders(io, SHARED, TAKEN);
     io->has_offer = io->work != NULL;
@@ -420,16 +438,33 @@ void io_threads_deliver(struct loop *loop)
     }
 }
 
+/* `set` has a bit for each thread. */
+static void wake_threads(struct loop *loop, uint64_t set)
+{
+    _Static_assert(IO_THREADS_MAX <= 64, "a bit for each");
+    if (set == 0) return;
+    struct io_thread *first = &loop->io_threads[__builtin_ctzll(set)];
+    if ((set & (set - 1)) != 0) {
+        thread_lock(&first->thread);
+        first->others_to_wake |= set & (set - 1);
+        thread_wake(&first->thread); /* it may be waiting in post() */
+        thread_unlock(&first->thread);
+    }
+    loop_wake(first->loop);
+}
+
 void io_threads_flush(struct loop *loop)
 {
+    uint64_t set = 0;
     for (uint32_t i = 0; i < loop->io_thread_count; i++) {
         struct io_thread *io = &loop->io_threads[i];
         if (io->orders[GIVEN].count == 0) continue;
         thread_lock(&io->thread);
         pass_orders(io, GIVEN, SHARED);
         thread_unlock(&io->thread);
-        loop_wake(io->loop);
+        set |= UINT64_C(1) << i;
     }
+    wake_threads(loop, set);
 }
 
 void io_threads_run(
@@ -437,13 +472,15 @@ void io_threads_run(
 {
     ASSERT(threads > 0 && threads - 1 <= loop->io_thread_count);
     struct io_thread *end = loop->io_threads + (threads - 1);
+    uint64_t set = 0;
     for (struct io_thread *io = loop->io_threads; io < end; io++) {
         thread_lock(&io->thread);
         io->work = work;
         io->work_ctx = ctx;
         thread_unlock(&io->thread);
-        loop_wake(io->loop);
+        set = set << 1 | 1;
     }
+    wake_threads(loop, set);
     work(ctx, 0);
     for (struct io_thread *io = loop->io_threads; io < end; io++) {
         thread_lock(&io->thread);
