@@ -1,7 +1,7 @@
 #include "cluster/node/users.h"
 
 #include "base/codec.h"
-#include "cluster/node/node_internal.h"
+#include "cluster/node/membership_internal.h"
 
 /* In META_BUCKET:
  *
@@ -198,8 +198,12 @@ enum node_users_trust node_users_trust(const struct node *node)
     if (node->membership.alone) return NODE_USERS_CURRENT;
     if (members_by_number(&node->membership.table, node->config.number) == NULL)
         return NODE_USERS_UNKNOWN;
-    /* a saved copy may lack a change that this node has confirmed to others */
-    if (node->users.in_copy && table_copy_is_unconfirmed(node)) return NODE_USERS_UNKNOWN;
+    /* A saved copy may lack a change that this node has confirmed to others. A node with a replica uses its copy only
+     * if the copy is newer, and the replica alone would be enough. */
+    bool has_replica = meta != NULL && meta->raft.config.voter_count > 0 &&
+        membership_informed(node, node->config.number);
+    if (node->users.in_copy && table_copy_is_unconfirmed(node) && !has_replica)
+        return NODE_USERS_UNKNOWN;
     return node_next_in_reach(node, 0, &heard_ns) != 0 ? NODE_USERS_ASKABLE : NODE_USERS_LAST_KNOWN;
 }
 

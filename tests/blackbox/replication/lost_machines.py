@@ -4,6 +4,7 @@
 import contextlib
 import json
 import os
+import pathlib
 import re
 import shutil
 import sys
@@ -11,7 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import KEEP_LEADER, Cluster, ClusterNode, range_of  # noqa: E402
+from cluster import KEEP_LEADER, Cluster, ClusterNode, answered, range_of  # noqa: E402
 from lib import DURAMEN, Client, ConnectionLost, Node, NodeExited, check, eventually, labels, main, run, temp_folder  # noqa: E402
 from released import V0_8, released  # noqa: E402
 
@@ -276,6 +277,23 @@ def test_a_restarted_member_serves_while_range_0_has_no_majority() -> None:
         time.sleep(8)  # until nobody passes on the last leader's report
         check(node.term() == 0 and os.path.exists(node.data + "/range-0"))
         node.start().enter("rumours").must("SET", "key", "value")
+
+
+@labels("long")
+def test_a_voter_with_a_newer_saved_copy_starts_alone() -> None:
+    """A voter saves a copy too if it gets one before it hears the leader of range 0."""
+    with Cluster(6, ranges=RANGES) as cluster:
+        informed = {replica["name"] for replica in cluster.status()["meta"]["replicas"]}
+        other, voter = next(node for node in cluster if node.name not in informed), cluster.node(min(voters(cluster[0])[0]))
+        voter.kill9()
+        answered(other.client(), "BUCKET", "CREATE", "created-later", "MODE", "leader")
+        saved = pathlib.Path(other.data, "range-0")
+        eventually(lambda: saved.exists() and b"created-later" in saved.read_bytes(), what="a saved copy")
+        for node in cluster.running():
+            node.kill9()
+        shutil.copy(saved, voter.data)
+        voter.start()
+        eventually(lambda: voter.client().cmd("PING") == "PONG", what="an answer")
 
 
 @labels("long")
