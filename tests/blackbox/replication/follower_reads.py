@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A follower serves its clients' reads from its own replica, and they stay linearizable."""
 
+import functools
 import os
 import sys
 from collections.abc import Callable
@@ -131,21 +132,25 @@ def test_keys_expire_by_the_clock_of_the_leader() -> None:
             expect(client, [("GET", "brief"), ("HGET", "fields", "f")], [None, None])
 
 
-def test_a_follower_without_a_leader_serves_nothing() -> None:
-    with Cluster(3, args=(*KEEP_LEADER, "--deadline-ms", 300), ranges=1) as cluster:
-        _, follower = roles(cluster)
-        client = follower.client()
-        answered(client, "SET", "k", "v")
-        until_served(follower, lambda: client.cmd("GET", "k"))
-        expect_outage()
-        others = [node for node in cluster if node is not follower]
-        for node in others:
-            node.freeze()
-        reply = client.cmd("GET", "k")
-        check(isinstance(reply, RespError) and reply.word == "CLUSTERDOWN", reply)
-        for node in others:
-            node.thaw()
-        until_served(follower, lambda: client.cmd("GET", "k"))
+def test_a_follower_without_a_majority_serves_nothing() -> None:
+    """Of three voters the follower is alone. Of five it still hears the leader, which has no majority either."""
+    for voters in (3, 5):
+        with Cluster(voters, args=(*KEEP_LEADER, "--deadline-ms", 300, "--replicas", voters), ranges=1, settle=False) as cluster:
+            cluster.settle(replicas=voters)
+            leader, follower = roles(cluster)
+            client = follower.client()
+            answered(client, "SET", "k", "v")
+            read = functools.partial(client.cmd, "GET", "k")
+            until_served(follower, read)
+            expect_outage()
+            others = [node for node in cluster if node is not follower and (voters == 3 or node is not leader)]
+            for node in others:
+                node.freeze()
+            reply = read()
+            check(isinstance(reply, RespError) and reply.word == "CLUSTERDOWN", reply)
+            for node in others:
+                node.thaw()
+            until_served(follower, read)
 
 
 def test_a_value_that_is_damaged_on_the_follower_comes_from_the_leader() -> None:
