@@ -16,7 +16,7 @@
  * thread under one lock. Events are copied into an inbox of fixed size, which the main thread swaps for an empty one
  * in each turn. While the inbox is full the I/O thread waits, and TCP pushes back on the clients.
  *
- * A wake-up is a system call. So the main thread wakes only one of the threads that have work, and that wakes the others.
+ * A wake-up is a system call. So the main thread wakes only one thread that has work, and that one wakes the others.
  *
  * ORDER_CLOSE is a stream's last order, and EVENT_CLOSED its last event. The main thread then frees the stream's
  * socket and TLS state, so the owner can ask for addresses and certificates until on_closed. */
