@@ -82,6 +82,26 @@ enum { REGISTRY_RECORDS(REGISTRY_KIND, REGISTRY_KIND) };
 #define NUMBERS_WHOLE_PREFIX "whole/" /* and a u16 bucket, and a key prefix: cluster/node/whole_values.c */
 #define NUMBERS_LEVEL_KEY "level" /* the highest protocol level that the range's values have needed */
 
+/* ---- types of values ---- */
+
+/* docs/ADDING-A-TYPE.md explains the columns. A MODULE row is a type that Redis has in a module.
+ *
+ *       constant   number  stem   name       level  command and arguments that show a value      module */
+#define REGISTRY_VALUE_TYPES(TYPE, MODULE) \
+    TYPE(TYPE_STRING,  0,  string, "string",     1,  "get", "") \
+    TYPE(TYPE_SET,     1,  set,    "set",        4,  "smembers", "") \
+    TYPE(TYPE_HASH,    3,  hash,   "hash",       4,  "hgetall", "") \
+    TYPE(TYPE_LIST,    4,  list,   "list",       4,  "lrange", "0 -1") \
+    TYPE(TYPE_ZSET,    5,  zset,   "zset",       4,  "zrange", "0 -1 withscores") \
+    TYPE(TYPE_STREAM,  6,  stream, "stream",     4,  "xrange", "- +") \
+    MODULE(TYPE_JSON,  7,  json,   "ReJSON-RL",  8,  "json.get", "",                              "ReJSON") \
+    MODULE(TYPE_BLOOM, 8,  bloom,  "MBbloom--",  8,  "bf.info", "",                               "bf")
+
+#define REGISTRY_NOTHING(...)
+
+/* TYPE_RECORD is only in backups: a replica's record of a key without a leader. */
+enum { TYPE_RECORD = 2, REGISTRY_VALUE_TYPES(REGISTRY_KIND, REGISTRY_KIND) TYPE_COUNT };
+
 /* ---- the meta range ---- */
 
 /* Range 0 holds the cluster's metadata instead of client keys, in two buckets. */
@@ -243,6 +263,10 @@ static inline void registry_check(int number)
     switch (number) {
     case NODE_STAGED ... INT32_MAX:
     REGISTRY_RECORDS(REGISTRY_CASE, REGISTRY_OWNED_CASES) break;
+    }
+    switch (number) { /* sets of types are masks of 32 bits */
+    case TYPE_RECORD: case 32 ... INT32_MAX:
+    REGISTRY_VALUE_TYPES(REGISTRY_CASE, REGISTRY_CASE) break;
     }
     switch (number) {
     case 0: case WIRE_TYPES ... INT32_MAX:

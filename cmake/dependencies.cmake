@@ -50,6 +50,7 @@ library(ZLIB zlib1g-dev 1.2.6 zlib) # ZLIB_CONST
 library(CURL libcurl4-openssl-dev 7.85 libcurl) # CURLOPT_PROTOCOLS_STR
 library(EDIT libedit-dev 3.1 libedit) # wide characters
 library(SECCOMP libseccomp-dev 2.5 libseccomp) # SCMP_FLTATR_CTL_SSB
+library(PCRE2 libpcre2-dev 10.30 libpcre2-8) # PCRE2_ENDANCHORED
 library(OPENSSL libssl-dev 3.0 openssl)
 library(LUA liblua5.1-0-dev 5.1 lua5.1 lua-5.1 lua51)
 find_package(nng 1.2 CONFIG QUIET) # nng_stream; this also refuses version 2, which has another API

@@ -94,10 +94,6 @@ static bool was_read(struct call *call, enum err err)
 {
     if (err == ERR_INVALID) {
         reply_error(call, "DUMP payload version or checksum are wrong");
-    } else if (err == ERR_UNSUPPORTED) {
-        reply_error(call,
-            "Bad data format: only strings, lists, sets, hashes, sorted sets and streams can be "
-            "restored");
     } else if (err == ERR_TOO_LARGE) {
         (void)value_fits(call, STRING_SIZE_MAX + 1);
     } else if (err != OK) {
@@ -121,10 +117,14 @@ static bool restore(struct call *call, const struct rdb_payload *payload, int64_
         call_notify(call, NOTIFY_GENERIC, "del", key);
         return call_delete(call, key);
     }
+    struct call_savepoint before = call_savepoint(call);
     struct collection *collection = call_create(call, key, payload->type, expires_ms);
     if (collection == NULL || !was_read(call, rdb_read_collection(work, payload, collection)))
         return false;
-    if (expired) collection_clear(collection);
+    if (expired) {
+        call_rollback(call, &before); /* a large filter has written its pages already */
+        collection_clear(collection);
+    }
     return true;
 }
 
@@ -141,7 +141,12 @@ static void run_restore(struct call *call)
     if (expires_ms != 0 && !request.absolute &&
         __builtin_add_overflow(expires_ms, node_now_ms(call->node), &expires_ms))
         expires_ms = INT64_MAX;
-    if (!was_read(call, rdb_open(call->argv[3], &payload))) return;
+    enum err err = rdb_open(call->argv[3], &payload);
+    if (err == ERR_UNSUPPORTED) {
+        reply_error(call, "Bad data format: the value cannot be restored: %s", payload.unsupported);
+        return;
+    }
+    if (!was_read(call, err)) return;
     payload.plain_streams = node_level(call->node) < LEVEL_STREAM_CLAIMS;
     if (!restore(call, &payload, expires_ms)) return;
     if (expires_ms == 0 || expires_ms > call_expiry_ms(call))

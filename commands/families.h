@@ -6,6 +6,7 @@
 /* The families of commands, a file each: docs/ADDING-A-COMMAND.md. */
 
 extern const struct command commands_bitmap[];
+extern const struct command commands_bloom[];
 extern const struct command commands_bucket[];
 extern const struct command commands_collection_scan[];
 extern const struct command commands_database[];
@@ -18,6 +19,8 @@ extern const struct command commands_hash[];
 extern const struct command commands_hyperloglog[];
 extern const struct command commands_increx[];
 extern const struct command commands_job[];
+extern const struct command commands_json_read[];
+extern const struct command commands_json_write[];
 extern const struct command commands_key[];
 extern const struct command commands_keyspace[];
 extern const struct command commands_lcs[];

@@ -123,15 +123,6 @@ static void run_keys(struct call *call)
     }
 }
 
-/* A name that is no type here is TYPE_COUNT, which no key has. */
-static uint8_t type_named(struct bytes name)
-{
-    uint8_t type = 0;
-    while (type < TYPE_COUNT && (type == TYPE_RECORD || !argument_is(name, type_name(type))))
-        type++;
-    return type;
-}
-
 static bool scan_arguments(struct call *call, struct scan_arguments *scan_out)
 {
     *scan_out = (struct scan_arguments){.count = 10, .pattern = bytes_of_text("*")};

@@ -1,11 +1,10 @@
 #include "exec/wire/versioned.h"
 
 #include "base/check.h"
+#include "base/text.h"
 #include "commands/families.h"
-#include "commands/stream.h"
 #include "exec/call/collections.h"
 #include "exec/call/mode.h"
-#include "exec/call/score.h"
 #include "modules/acl/rights.h"
 #include "modules/leaderless/commands.h"
 
@@ -73,44 +72,29 @@ static bool conditions_hold(
     return false;
 }
 
-/* As HGETALL, SMEMBERS, LRANGE or ZRANGE WITHSCORES, up to a little more than `most` bytes. */
-static void answer_elements(struct call *call, struct collection *collection, size_t most)
+/* Appends the reply of the command that shows the type's values. That stops when its reply is too long. */
+static void run_read_command(struct call *call, struct bytes key, const struct value_type *type)
 {
-    struct answer *answer = &call->answer;
-    uint8_t type = collection_type(collection);
-    size_t mark = answer_size(answer);
-    struct element element;
-    (type == TYPE_HASH ? answer_map : answer_array)(answer, collection_count(collection));
-    collection_walk(collection, 0, 0);
-    while (answer_size(answer) - mark <= most && collection_next(collection, &element)) {
-        if (type == TYPE_ZSET) answer_array(answer, 2);
-        if (type != TYPE_LIST) answer_bytes(answer, element.member);
-        if (type == TYPE_LIST || type == TYPE_HASH) answer_bytes(answer, element.value);
-        if (type == TYPE_ZSET) answer_score(call, element.score);
-    }
+    enum { ARGUMENTS_MAX = 8 };
+    struct bytes argv[ARGUMENTS_MAX] = {bytes_of_text(type->read_command), key};
+    struct bytes rest = bytes_of_text(type->read_arguments);
+    struct call inner = *call;
+    inner.command = command_find(argv[0]);
+    inner.argv = argv;
+    inner.is_counted = true;
+    for (inner.argc = 2; text_next_word(&rest, " ", &argv[inner.argc]); inner.argc++)
+        ASSERT(inner.argc + 1 < ARGUMENTS_MAX);
+    ASSERT(inner.collections != NULL); /* the outer call closes them */
+    inner.command->run(&inner);
+    call->answer.error = inner.answer.error;
 }
 
-/* Likewise, as XRANGE. */
-static void answer_entries(struct call *call, struct collection *stream, size_t most)
-{
-    size_t mark = answer_size(&call->answer), array = answer_array_begin(&call->answer);
-    struct stream_span span = STREAM_ALL;
-    struct stream_entry entry;
-    uint64_t count = 0;
-    for (; answer_size(&call->answer) - mark <= most && stream_take(stream, &span, 0, &entry);
-        count++)
-        reply_entry(call, &entry, 0);
-    answer_array_end(&call->answer, array, count);
-}
-
-static void reply_collection(
-    struct call *call, const struct value *value, struct collection *collection)
+static void reply_collection(struct call *call, struct bytes key, const struct value *value)
 {
     size_t mark = answer_size(&call->answer), most = call->host->answer_max(call->host->ctx);
     reply(call, VERSIONED_FOUND, value);
-    (collection_type(collection) == TYPE_STREAM ? answer_entries : answer_elements)(
-        call, collection, most);
-    if (answer_size(&call->answer) - mark <= most) return;
+    run_read_command(call, key, value_type_row(value->flags));
+    if (answer_size(&call->answer) - mark <= most && call->answer.error == ANSWER_SOUND) return;
     answer_back(&call->answer, mark);
     answer_error(&call->answer, ANSWER_TOO_LARGE,
         "the %s is longer than the limit of %zu bytes for a reply: read it in pieces, by commands",
@@ -136,7 +120,7 @@ static void run_get(struct call *call)
     }
     if (!conditions_hold(call, &request, &value)) return;
     if (found == OK && collection != NULL) {
-        reply_collection(call, &value, collection);
+        reply_collection(call, request.key, &value);
         return;
     }
     reply(call, found == OK ? VERSIONED_FOUND : VERSIONED_ABSENT, &value);

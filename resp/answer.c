@@ -142,6 +142,15 @@ void answer_error_as(struct answer *answer, const char *word, const char *format
     answer->error = ANSWER_WRONG;
 }
 
+void answer_boolean(struct answer *answer, bool value)
+{
+    if (answer->format->version < 3) {
+        answer_integer(answer, value);
+    } else {
+        codec_put_bytes(answer->out, bytes_of_text(value ? "#t\r\n" : "#f\r\n"));
+    }
+}
+
 void answer_decimal(struct answer *answer, uint64_t number)
 {
     char text[DECIMAL_MAX];

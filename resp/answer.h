@@ -139,6 +139,9 @@ static inline void answer_integer(struct answer *answer, int64_t value)
     resp_integer(answer->out, value);
 }
 
+/* RESP 2 has 1 and 0 instead. */
+void answer_boolean(struct answer *answer, bool value);
+
 static inline void answer_bytes(struct answer *answer, struct bytes value)
 {
     resp_bulk(answer->out, value);

@@ -40,6 +40,7 @@ struct actor_kind {
 };
 
 extern const struct actor_kind appenders_kind; /* sim_appender.c */
+extern const struct actor_kind editors_kind; /* sim_editor.c */
 extern const struct actor_kind messages_kind; /* sim_messages.c */
 extern const struct actor_kind pipelines_kind; /* sim_pipeline.c */
 extern const struct actor_kind pubsub_kind; /* sim_pubsub.c */

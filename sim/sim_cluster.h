@@ -150,6 +150,8 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(RESUMED, "watches that were resumed")                                                        \
     X(RESETS, "watches that were reset")                                                           \
     X(USERS, "changes of users that were acknowledged")                                            \
+    X(EDITS, "predicted replies about documents and filters") \
+    X(EARLY_EDITS, "writes of them refused before an upgrade") \
     X(RISES, "members that went on to a new level after upgrades")
 
 #define SIM_SEEN_ENUM(name, text) SIM_SEEN_##name,

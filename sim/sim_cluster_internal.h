@@ -156,6 +156,7 @@ struct scenario {
     bool grows; /* the first machine serves alone for a while, and no operator regroups */
     bool long_commands; /* some writes keep their machine busy for seconds */
     bool large; /* transactions take many entries, and collectors edit strings in pages */
+    bool documents; /* JSON documents and Bloom filters are edited, in some runs during an upgrade */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */
 };
 
@@ -235,6 +236,7 @@ struct sim_cluster {
     struct machine machines[MACHINES_MAX];
     unsigned machine_count; /* founders and spares */
     unsigned member_count; /* that join at the begin */
+    uint16_t highest_level; /* that any machine has known */
     bool upgraded; /* some have begun with an older program */
     struct nemesis nemesis;
     struct admin admin;
@@ -599,6 +601,9 @@ bool regrouper_allows_flush(const struct sim_cluster *cluster);
 /* The scenario that was asked for by name; NULL: none, the seed draws it. */
 const struct scenario *scenario_asked(const struct sim_cluster_options *options);
 const struct scenario *scenario_drawn(struct prng *prng);
+bool scenario_begins_gathered(const struct sim_cluster *cluster);
+/* Returns the release of a process that starts now. */
+const struct release *scenario_program(const struct sim_cluster *cluster);
 
 /* ---- sim_nemesis.c: faults ---- */
 

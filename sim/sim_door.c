@@ -108,6 +108,13 @@ static uint32_t regroup_slice(const struct machine *machine)
     return (64u << machine->io.seed % 12) + (ranges > 16 ? 256 * ranges : 0);
 }
 
+/* Where a scenario is about values in pages, small ones go there. 0: the default. */
+static uint32_t plain_max(const struct sim_cluster *cluster)
+{
+    if (cluster->nemesis.scenario.documents) return cluster->options->seed % 8 == 0 ? 0 : 200;
+    return cluster->nemesis.scenario.large ? 100 : 0;
+}
+
 void door_open(struct machine *machine)
 {
     commands_register();
@@ -121,7 +128,7 @@ void door_open(struct machine *machine)
         .turn_ns = on_turn,
         .script_timeout_ms = 400,
         .script_memory = 1 << 20,
-        .plain_string_max = machine->cluster->nemesis.scenario.large ? 100 : 0,
+        .plain_string_max = plain_max(machine->cluster),
         .busy.serve = on_busy,
         .gather_limit = machine->cluster->regrouper != NULL ? GATHER_LIMIT : 0,
         .regroup_slice = regroup_slice(machine),

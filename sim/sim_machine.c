@@ -164,32 +164,6 @@ static void process_ends(struct machine *machine, bool silent)
     machine->paused_until_ns = 0;
 }
 
-/* Half of all seeds have the server's default, unless the scenario is about growing out of the other layout. */
-static bool begins_gathered(const struct sim_cluster *cluster)
-{
-    const struct scenario *scenario = &cluster->nemesis.scenario;
-    return !cluster->options->spread && !scenario->grows &&
-        (scenario->gathered || cluster->options->seed % 1000 >= 500);
-}
-
-/* In most runs the machines are upgraded some time: what starts before that runs the program before this one. Where
- * clients need what is new, all have it from the start. */
-static const struct release *program_now(const struct sim_cluster *cluster)
-{
-    enum { NEVER = 3, LATEST_S = 12 };
-    static const struct release older = {.lowest = 1, .highest = 1, .version = "0.2.0"};
-    static const struct release with_quotas = {.lowest = 1, .highest = 5, .version = "0.7.0"};
-    const struct scenario *scenario = &cluster->nemesis.scenario;
-    uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
-    if (begins_gathered(cluster)) return &release_own;
-    if (scenario->quotas && seed % NEVER != 0 && cluster->now_ns < upgraded_s * 1000 * MILLISECOND)
-        return &with_quotas;
-    bool early = scenario->tenants || scenario->collectors || scenario->workers ||
-        scenario->watchers || scenario->restores || scenario->planned || scenario->brittle ||
-        scenario->operators || cluster->actors != NULL || seed % NEVER == 0;
-    return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
-}
-
 /* A backup fails when a memtable outgrows the memory, which a regrouped bucket alone would make it do. */
 static size_t memory_of(const struct sim_cluster *cluster)
 {
@@ -238,7 +212,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
 {
     struct sim_cluster *cluster = machine->cluster;
     start_history_add(&machine->starts, machine->io.seed | 1);
-    machine->release = program_now(cluster);
+    machine->release = scenario_program(cluster);
     cluster->upgraded = cluster->upgraded || machine->release != &release_own;
     struct node_config config = {
         .io = &machine->io,
@@ -257,8 +231,8 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .bucket_numbers = cluster->tenants != NULL ? tenants_numbers()
             : cluster->nemesis.scenario.restores   ? restore_numbers()
                                                    : 0,
-        .begins_gathered = begins_gathered(cluster),
-        .follows_clients = begins_gathered(cluster),
+        .begins_gathered = scenario_begins_gathered(cluster),
+        .follows_clients = scenario_begins_gathered(cluster),
         .release = machine->release,
         .memory = memory_of(cluster),
         .log_bytes_max = LOG_BYTES,
@@ -412,7 +386,7 @@ void machine_join(struct machine *machine, bool replace)
         .resp = machine->resp_address,
         .http = machine->http_address,
         .replace = replace,
-        .release = program_now(cluster),
+        .release = scenario_program(cluster),
     };
     memcpy(request.store_id, machine->store_id, sizeof request.store_id);
     join_start(&machine->join, &machine->io, &request);
@@ -788,7 +762,7 @@ static void node_failed(struct machine *machine)
 static bool may_open(const struct machine *machine)
 {
     /* a new server listens only after it has logged the initial layout and reached its level */
-    if (begins_gathered(machine->cluster) && node_alone(machine->node) &&
+    if (scenario_begins_gathered(machine->cluster) && node_alone(machine->node) &&
         node_level(machine->node) < release_own.highest)
         return false;
     const struct node *node = machine->node;

@@ -173,6 +173,7 @@ static void check_level(struct machine *machine)
     if (machine->cluster->upgraded && machine->level != 0 && level > machine->level)
         machine->cluster->result->seen[SIM_SEEN_RISES]++;
     machine->level = level;
+    if (level > machine->cluster->highest_level) machine->cluster->highest_level = level;
 }
 
 /* A patch that does not find its base looks like damage. The replica would repair it before any client could notice. */

@@ -1,5 +1,6 @@
 #include <string.h>
 
+#include "cluster/node/level.h"
 #include "sim/sim_actor.h"
 
 /* Which faults meet, and how often; and what clients do then. */
@@ -503,6 +504,25 @@ static const struct scenario scenarios[] = {
         .long_commands = true,
         .workers = true,
         .actors = &pubsub_kind},
+    {.name = "documents",
+        .regrouped = ACTORS,
+        .documents = true,
+        .actors = &editors_kind,
+        .rates = {[SIM_FAULT_LOSS] = 500,
+            [SIM_FAULT_DELAY] = 500,
+            [SIM_FAULT_RESET] = 1000,
+            [SIM_FAULT_PARTITION] = 500,
+            [SIM_FAULT_KILL] = 1500,
+            [SIM_FAULT_POWER] = 500,
+            [SIM_FAULT_TORN] = 500,
+            [SIM_FAULT_ALL_DOWN] = 500,
+            [SIM_FAULT_PAUSE] = 500,
+            [SIM_FAULT_FULL] = 300,
+            [SIM_FAULT_WIPE] = 500,
+            [SIM_FAULT_JOIN] = 700,
+            [SIM_FAULT_REMOVE] = 300,
+            [SIM_FAULT_STOP] = 2500,
+            [SIM_FAULT_TRANSFER] = 2000}},
 };
 /* Those from "folder" on meet only those who ask for them: with more to draw from every seed would mean another run. */
 enum { SCENARIOS = sizeof scenarios / sizeof scenarios[0], DRAWN_SCENARIOS = 8 };
@@ -526,4 +546,34 @@ const struct scenario *scenario_asked(const struct sim_cluster_options *options)
 const struct scenario *scenario_drawn(struct prng *prng)
 {
     return &scenarios[prng_below(prng, DRAWN_SCENARIOS)];
+}
+
+/* Half of all seeds have the server's default, unless the scenario is about growing out of the other layout. */
+bool scenario_begins_gathered(const struct sim_cluster *cluster)
+{
+    const struct scenario *scenario = &cluster->nemesis.scenario;
+    return !cluster->options->spread && !scenario->grows &&
+        (scenario->gathered || cluster->options->seed % 1000 >= 500);
+}
+
+/* In most runs the machines are upgraded some time: what starts before that runs the program before this one. Where
+ * clients need what is new, all have it from the start. */
+const struct release *scenario_program(const struct sim_cluster *cluster)
+{
+    enum { NEVER = 3, LATEST_S = 12 };
+    static const struct release older = {.lowest = 1, .highest = 1, .version = "0.2.0"};
+    static const struct release with_quotas = {.lowest = 1, .highest = 5, .version = "0.7.0"};
+    static const struct release without_documents = {
+        .lowest = 1, .highest = LEVEL_MODULE_TYPES - 1, .version = "0.9.0"};
+    const struct scenario *scenario = &cluster->nemesis.scenario;
+    uint64_t seed = cluster->options->seed, upgraded_s = 1 + seed / NEVER % LATEST_S;
+    if (scenario_begins_gathered(cluster)) return &release_own;
+    if (scenario->quotas && seed % NEVER != 0 && cluster->now_ns < upgraded_s * 1000 * MILLISECOND)
+        return &with_quotas;
+    if (scenario->documents && seed % NEVER == 1 && cluster->now_ns < upgraded_s * 200 * MILLISECOND)
+        return &without_documents;
+    bool early = scenario->tenants || scenario->collectors || scenario->workers ||
+        scenario->watchers || scenario->restores || scenario->planned || scenario->brittle ||
+        scenario->operators || cluster->actors != NULL || seed % NEVER == 0;
+    return !early && cluster->now_ns < upgraded_s * 1000 * MILLISECOND ? &older : &release_own;
 }

@@ -9,11 +9,28 @@ struct bytes effect_stored_key(uint8_t *at, uint16_t bucket, struct bytes key)
     return bytes_of(at, key.size + 2);
 }
 
+#define TYPE_ROW(constant, number, stem, ...) MODULE_ROW(constant, number, stem, __VA_ARGS__, NULL)
+#define MODULE_ROW(constant, number, stem, name, ...) [constant] = {name, #stem, __VA_ARGS__},
+
+const struct value_type *value_type_row(uint8_t flags)
+{
+    static const struct value_type rows[] = {[TYPE_RECORD] = {.name = "record"},
+        [TYPE_COUNT] = {.name = "unknown"},
+        REGISTRY_VALUE_TYPES(TYPE_ROW, MODULE_ROW)};
+    return &rows[value_type(flags) < TYPE_COUNT ? value_type(flags) : TYPE_COUNT];
+}
+
 const char *type_name(uint8_t flags)
 {
-    static const char *const names[TYPE_COUNT] = {
-        "string", "set", "record", "hash", "list", "zset", "stream"};
-    return value_type(flags) < TYPE_COUNT ? names[value_type(flags)] : "unknown";
+    return value_type_row(flags)->name;
+}
+
+uint8_t type_named(struct bytes name)
+{
+    uint8_t type = 0;
+    while (type < TYPE_COUNT && (type == TYPE_RECORD || !bytes_is_word(name, type_name(type))))
+        type++;
+    return type;
 }
 
 size_t effect_size(size_t key_size, size_t value_size)

@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/hash.h"
+#include "base/registry.h"
 
 /* Effects: what an entry of a range does to keys. Absolute, never relative: a
  * command (INCR, SET NX, EXEC) is evaluated once, by the node that leads the range, and what is
@@ -54,19 +55,8 @@ static inline bool effect_is_patch(const struct effect *effect)
     return effect->kind == EFFECT_PATCH || effect->kind == EFFECT_PATCH_KEY;
 }
 
-/* The flags of a value. TYPE_RECORD: only in backups; a replica's record of a key without a leader.
- * VALUE_LARGE: it is a header, and further keys have the elements (types/collection). It and they begin with its id,
- * and that with its hash slot, big-endian. */
-enum {
-    TYPE_STRING,
-    TYPE_SET,
-    TYPE_RECORD,
-    TYPE_HASH,
-    TYPE_LIST,
-    TYPE_ZSET,
-    TYPE_STREAM,
-    TYPE_COUNT
-};
+/* The flags of a value are its type (base/registry.h), and perhaps VALUE_LARGE: it is a header, and further keys have
+ * the elements (types/collection). It and they begin with its id, and that with its hash slot, big-endian. */
 enum { VALUE_LARGE = 0x80, VALUE_ID_SIZE = 18, PAGED_STRING = TYPE_STRING | VALUE_LARGE };
 /* Of a string or element as clients see it. One of more than VALUE_SIZE_MAX bytes is stored under several keys. */
 enum { STRING_SIZE_MAX = 512 << 20 };
@@ -80,7 +70,7 @@ static inline uint8_t value_type(uint8_t flags)
 
 static inline bool type_is_collection(uint8_t type)
 {
-    return type == TYPE_SET || (type >= TYPE_HASH && type <= TYPE_STREAM);
+    return type != TYPE_STRING && type != TYPE_RECORD && type < TYPE_COUNT;
 }
 
 /* collection_open() takes a value with these flags: that of a collection, or of a string in pages. */
@@ -95,8 +85,23 @@ static inline uint8_t value_shown_type(uint8_t flags)
     return flags == PAGED_STRING ? flags : value_type(flags);
 }
 
+/* A row of REGISTRY_VALUE_TYPES. */
+struct value_type {
+    const char *name;
+    const char *stem; /* of its symbols; for a module's type also the group and ACL category of its commands */
+    uint16_t level; /* the cluster version from which it may be stored */
+    const char *read_command, *read_arguments; /* the key stands between them */
+    const char *module; /* NULL: Redis has the type without a module */
+};
+
+enum { MODULE_VERSION = 80800 }; /* of the modules whose commands Duramen has: those of Redis 8.8.0 */
+
+/* Returns the row for a value with these flags. A number without a row gets one that has only a name. */
+const struct value_type *value_type_row(uint8_t flags);
 /* The word for the type of a value with these flags, as Redis has it. */
 const char *type_name(uint8_t flags);
+/* The reverse, ignoring case. A name that is no type here gives TYPE_COUNT, which no key has. */
+uint8_t type_named(struct bytes name);
 
 /* Encoded size, padding included. */
 size_t effect_size(size_t key_size, size_t value_size);

@@ -3,6 +3,7 @@
 #include <math.h>
 
 #include "base/check.h"
+#include "types/murmur.h"
 
 /* A few elements are added to the string as it is. For many, and for unions, it is unpacked into a struct hll.
  * Loops over all registers or runs take several at a time, in the bytes of a word or a vector. */
@@ -151,21 +152,9 @@ bool hll_runs_add_up(struct bytes string)
 
 /* ---- adding ---- */
 
-/* Appleby's MurmurHash64A, with Redis' seed. */
 static uint64_t murmur(struct bytes bytes)
 {
-    const uint64_t factor = UINT64_C(0xc6a4a7935bd1e995);
-    uint64_t hash = UINT64_C(0xadc83b19) ^ bytes.size * factor, tail = 0;
-    for (; bytes.size >= 8; bytes = bytes_skip(bytes, 8)) {
-        uint64_t word = load_u64(bytes.at) * factor;
-        hash = (hash ^ (word ^ word >> 47) * factor) * factor;
-    }
-    if (bytes.size > 0) {
-        memcpy(&tail, bytes.at, bytes.size);
-        hash = (hash ^ tail) * factor;
-    }
-    hash = (hash ^ hash >> 47) * factor;
-    return hash ^ hash >> 47;
+    return murmur64(UINT64_C(0xadc83b19), bytes); /* Redis' seed */
 }
 
 static uint8_t rank_of(uint64_t hash)

@@ -1,6 +1,7 @@
 #include "types/score_text.h"
 
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 /* Digits are made by Grisu2 (Loitsch, "Printing floating-point numbers quickly and accurately with integers", 2010).
@@ -32,12 +33,6 @@ static const uint64_t powers_of_ten[] = {0xfa8fd5a0081c0288, 0xbaaee17fa23ebf76,
     0x8bab8eefb6409c1a, 0xd01fef10a657842c, 0x9b10a4e5e9913129, 0xe7109bfba19c0c9d,
     0xac2820d9623bf429, 0x80444b5e7aa7cf85, 0xbf21e44003acdd2d, 0x8e679c2f5e44ff8f,
     0xd433179d9c8cb841, 0x9e19db92b4e31ba9, 0xeb96bf6ebadf77d9, 0xaf87023b9bf0ee6b};
-
-/* digits * 10^exponent */
-struct decimal {
-    uint64_t digits;
-    int exponent;
-};
 
 /* The power of two by which the table's bits for 10^power are to be multiplied. */
 static int binary_exponent(int power)
@@ -100,8 +95,9 @@ static struct decimal first_digits(uint64_t upper, uint64_t width, uint64_t targ
     return decimal;
 }
 
-/* For a finite number above 0. */
-static struct decimal decimal_of(double number)
+/* For a finite number above 0. `doubt_out` may be NULL. It tells whether the errors of rounding could hide digits that
+ * are fewer or nearer. */
+static struct decimal decimal_of(double number, bool *doubt_out)
 {
     const uint64_t hidden = (uint64_t)1 << 52;
     uint64_t bits = load_u64(&number), mantissa = bits & (hidden - 1);
@@ -116,9 +112,33 @@ static struct decimal decimal_of(double number)
     uint64_t scale = powers_of_ten[(power - POWER_FIRST) / POWER_STEP];
     uint64_t upper = multiply_rounded(middle + half, scale) - 1;
     uint64_t lower = multiply_rounded(middle - (mantissa == hidden ? half / 2 : half), scale) + 1;
-    struct decimal decimal = first_digits(upper, upper - lower,
-        upper - multiply_rounded(middle, scale), -(exponent - shift + binary_exponent(power) + 64));
+    uint64_t target = upper - multiply_rounded(middle, scale);
+    int point = -(exponent - shift + binary_exponent(power) + 64);
+    struct decimal decimal =
+        first_digits(upper, upper - lower, target - (doubt_out != NULL), point);
+    if (doubt_out != NULL) {
+        struct decimal wide = first_digits(upper + 2, upper - lower + 4, target + 3, point);
+        *doubt_out = wide.digits != decimal.digits || wide.exponent != decimal.exponent;
+    }
     decimal.exponent -= power;
+    return decimal;
+}
+
+struct decimal decimal_shortest(double number)
+{
+    bool doubt;
+    struct decimal decimal = decimal_of(number, &doubt);
+    for (int places = isnormal(number) ? 14 : 0; doubt; places++) {
+        char text[SCORE_TEXT_MAX], *at = text;
+        snprintf(text, sizeof text, "%.*e", places, number);
+        doubt = strtod(text, NULL) != number;
+        for (decimal.digits = 0; *at != 'e'; at++) {
+            if (*at != '.') decimal.digits = decimal.digits * 10 + (uint64_t)(*at - '0');
+        }
+        decimal.exponent = (int)strtol(at + 1, NULL, 10) - places;
+    }
+    for (; decimal.digits % 10 == 0; decimal.digits /= 10)
+        decimal.exponent++;
     return decimal;
 }
 
@@ -168,7 +188,7 @@ struct bytes score_text(double score, char text_out[SCORE_TEXT_MAX])
     } else if (isinf(size)) {
         at = bytes_put(at, bytes_of_text("inf"));
     } else {
-        at = put_decimal(at, decimal_of(size));
+        at = put_decimal(at, decimal_of(size, NULL));
     }
     return bytes_of(text_out, (size_t)(at - text_out));
 }

@@ -9,6 +9,7 @@ import { age, bytes, clock, count, some } from './format.js';
 const TEXT_MAX = 16383; // bytes; these two are whole groups of base64
 const BINARY_MAX = 1023;
 const ELEMENTS_MAX = 100;
+const DOCUMENT_MAX = 1 << 20; // bytes that are fetched without being asked for
 const LETTERS_MAX = 300; // of one element
 
 /** @param {JsonBytes[]} list */
@@ -28,6 +29,10 @@ const COLLECTIONS = {
   stream: { columns: ['ID', 'Fields'], unit: 'message', size: 'XLEN', first: ['XRANGE', '-', '+', 'COUNT', ELEMENTS_MAX],
     rows: (all) => all.map(([id, flat]) => [id, paired(flat)]) },
 };
+
+// Types that are not shown as a list of elements.
+/** @type {Record<string, typeof documentOf>} */
+const OTHERS = { 'ReJSON-RL': documentOf, 'MBbloom--': filterOf };
 
 /** @param {string} bucket */
 export const pathOf = (bucket) => `/buckets/${encodeURIComponent(bucket)}/kv`;
@@ -53,6 +58,11 @@ function stringOf(base64) {
     body: size === 0 ? null : make('pre', { class: text === null ? 'dump' : null, tabindex: 0 }, text ?? hexDump(fromBase64(base64, most), innerWidth < 1200 ? 8 : 16)) };
 }
 
+/** @param {string[]} columns @param {Cell[][]} rows */
+const tableOf = (columns, rows) => make('div', { class: 'scroll', tabindex: 0 }, make('table', {},
+  make('thead', {}, make('tr', {}, columns.map((column) => make('th', { scope: 'col' }, column)))),
+  make('tbody', {}, rows.map((row) => make('tr', {}, row.map((one) => make('td', { class: 'words' }, make('code', {}, cut(textOf(one), LETTERS_MAX)))))))));
+
 // A user or a mode that lacks the commands for pieces may still have the whole.
 /** @param {string} bucket @param {Uint8Array} key @param {Collection} kind */
 async function elementsOf(bucket, key, kind) {
@@ -72,9 +82,25 @@ async function collectionOf(bucket, key, kind) {
   const { size, rows } = await elementsOf(bucket, key, kind);
   const shown = rows.slice(0, ELEMENTS_MAX);
   return { size: some(size, kind.unit), note: size > shown.length ? `Only the first ${count(shown.length)} are shown.` : '',
-    body: make('div', { class: 'scroll', tabindex: 0 }, make('table', {},
-      make('thead', {}, make('tr', {}, kind.columns.map((column) => make('th', { scope: 'col' }, column)))),
-      make('tbody', {}, shown.map((row) => make('tr', {}, row.map((one) => make('td', { class: 'words' }, make('code', {}, cut(textOf(one), LETTERS_MAX))))))))) };
+    body: tableOf(kind.columns, shown) };
+}
+
+// The server lays the text out: JSON.parse() would round large integers, and reorder members.
+/** @param {string} bucket @param {Uint8Array} key @returns {Promise<{ size: string, note: string, body: HTMLElement | null }>} */
+async function documentOf(bucket, key) {
+  const name = { base64: toBase64(key) };
+  const size = await command(bucket, 'JSON.DEBUG', 'MEMORY', name).catch(() => 0); // a user may have only JSON.GET
+  if (size > DOCUMENT_MAX) return { size: bytes(size), note: 'The document is too large to be shown.', body: null };
+  const text = fromJson(await command(bucket, 'JSON.GET', name, 'INDENT', '  ', 'NEWLINE', '\n', 'SPACE', ' '));
+  return { ...stringOf(toBase64(text.subarray(0, TEXT_MAX + 1))), size: bytes(size || text.length) };
+}
+
+/** @param {string} bucket @param {Uint8Array} key */
+async function filterOf(bucket, key) {
+  /** @type {Record<string, number | null>} */
+  const info = await command(bucket, 'BF.INFO', { base64: toBase64(key) });
+  return { size: some(info['Number of items inserted'] ?? 0, 'item'), note: 'A Bloom filter cannot list its items.',
+    body: tableOf(['Property', 'Value'], Object.entries(info).map(([name, number]) => [name, number === null ? 'none' : count(number)])) };
 }
 
 // Reads the key anew, and returns the elements that show it. Throws a Refusal.
@@ -85,9 +111,10 @@ export async function readValue(bucket, key) {
   const { entries: [entry] } = await ask(`${pathOf(bucket)}?limit=1&prefix=${inUrl(key)}`);
   if (!entry || keyOf(entry).length !== key.length) return [make('p', {}, 'This key no longer exists.')];
   const kind = COLLECTIONS[entry.type];
-  const { size, note, body } = kind ? await collectionOf(bucket, key, kind) : stringOf(entry.value_base64 ?? '');
+  const other = OTHERS[entry.type];
+  const { size, note, body } = other ? await other(bucket, key) : kind ? await collectionOf(bucket, key, kind) : stringOf(entry.value_base64 ?? '');
   const addressable = !/^\.\.?$/.test(escaped(key)); // a browser takes these two for folders
   return [make('dl', {}, facts([['Type', entry.type ?? 'string'], ['Size', size], ['Expires', timeToLive(entry)], ['Read at', clock(Date.now())]])), body,
     make('p', { class: 'soft' }, note, note ? ' ' : null,
-      addressable ? make('a', { href: `${pathOf(bucket)}/${inUrl(key)}`, download: kind ? 'value.json' : 'value' }, 'Download the value') : null)];
+      addressable ? make('a', { href: `${pathOf(bucket)}/${inUrl(key)}`, download: kind || other ? 'value.json' : 'value' }, 'Download the value') : null)];
 }

@@ -13,6 +13,7 @@
 #include "cli/backup/restore.h"
 #include "cli/common/result.h"
 #include "cluster/map/map.h"
+#include "cluster/node/level.h"
 #include "cluster/node/regroup.h"
 #include "modules/buckets/layout.h"
 #include "modules/buckets/reclaim.h"
@@ -492,10 +493,13 @@ static bool begin(struct fill_run *run)
     const struct source *source = &run->source;
     /* in older formats no stream has released entries, claim queues or idempotent ids */
     bool has_new_streams = source->streams && run->info.format > BACKUP_FORMAT_USERS;
-    if (ask_step(run, &run->from, "step=begin&time_ms=%lld&epoch=%llu%s%s%s%s",
+    char level[16] = ""; /* nodes before LEVEL_MODULE_TYPES refuse this parameter */
+    if (source->type_level >= LEVEL_MODULE_TYPES)
+        (void)snprintf(level, sizeof level, "&level=%u", source->type_level);
+    if (ask_step(run, &run->from, "step=begin&time_ms=%lld&epoch=%llu%s%s%s%s%s",
             (long long)source->time_ms, (unsigned long long)source_epoch(source),
             source->collections ? "&collections=yes" : "", has_new_streams ? "&streams=yes" : "",
-            source->users.size > 0 ? "&users=yes" : "", run->locks ? "&lock=yes" : ""))
+            source->users.size > 0 ? "&users=yes" : "", run->locks ? "&lock=yes" : "", level))
         return true;
     if (run->locks && strcmp(run->code, "unavailable") == 0)
         text_append(run->detail, sizeof run->detail,

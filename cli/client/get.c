@@ -3,7 +3,9 @@
 
 #include "base/text.h"
 #include "cli/client/keys.h"
+#include "resp/reply.h"
 #include "server/http/json_answer.h"
+#include "storage/effect.h"
 
 /* `duramen get`. A collection is shown as the JSON that HTTP has for it. */
 
@@ -13,41 +15,38 @@ struct get {
     struct buffer value;
 };
 
-static enum client_outcome ask(struct keys_job *job, const char *const *texts)
+static enum client_outcome ask(struct keys_job *job, const char *command, const char *arguments)
 {
-    struct bytes words[5] = {bytes_of_text(texts[0]), buffer_view(&job->key)};
+    struct bytes words[8] = {bytes_of_text(command), buffer_view(&job->key)};
+    struct bytes rest = bytes_of_text(arguments);
     size_t count = 2;
-    for (; texts[count - 1] != NULL; count++)
-        words[count] = bytes_of_text(texts[count - 1]);
+    while (count < sizeof words / sizeof *words && text_next_word(&rest, " ", &words[count]))
+        count++;
     return client_resp_call(&job->resp, words, count);
 }
 
 static enum client_outcome read_collection(struct get *get)
 {
-    static const char *const reads[][6] = {{"hash", "HGETALL"}, {"set", "SMEMBERS"},
-        {"list", "LRANGE", "0", "-1"}, {"zset", "ZRANGE", "0", "-1", "WITHSCORES"},
-        {"stream", "XRANGE", "-", "+"}};
     struct keys_job *job = &get->job;
     struct answer_piece piece;
     enum client_outcome outcome = client_resp_ask(&job->resp, "HELLO", "3", NULL);
-    if (outcome == CLIENT_DONE) outcome = ask(job, (const char *[]){"TYPE", NULL});
+    if (outcome == CLIENT_DONE) outcome = ask(job, "TYPE", "");
     if (outcome != CLIENT_DONE) return outcome;
     struct bytes rest = job->resp.reply;
     if (!keys_take(&rest, ANSWER_STATUS, &piece)) return keys_strange(job);
     if (bytes_is_word(piece.text, "none")) return CLIENT_DONE;
-    size_t i = 0;
-    while (i < sizeof reads / sizeof *reads && !bytes_is_word(piece.text, reads[i][0]))
-        i++;
-    if (i == sizeof reads / sizeof *reads)
+    uint8_t type = type_named(piece.text);
+    if (!type_is_collection(type))
         return client_resp_fail(&job->resp, CLIENT_REFUSED, "has changed the key; ask again");
-    outcome = ask(job, reads[i] + 1);
+    outcome = ask(job, value_type_row(type)->read_command, value_type_row(type)->read_arguments);
     if (outcome != CLIENT_DONE) return outcome;
     rest = job->resp.reply;
-    if (json_answer(&(struct json_writer){.out = &get->value}, NULL, &rest) != OK)
-        return keys_strange(job);
-    /* only a stream can be empty; any other has gone meanwhile */
-    bool gone = get->value.size == 2 && strcmp(reads[i][0], "stream") != 0;
-    if (!gone) snprintf(get->type, sizeof get->type, "%s", reads[i][0]);
+    /* of the types with elements only a stream can be empty; any other has gone meanwhile */
+    if (reply_take(&rest, &piece) && piece.type != ANSWER_BYTES && piece.number == 0 &&
+        type != TYPE_STREAM)
+        return CLIENT_DONE;
+    if (json_answer_value(&get->value, job->resp.reply) != OK) return keys_strange(job);
+    snprintf(get->type, sizeof get->type, "%s", type_name(type));
     return CLIENT_DONE;
 }
 
@@ -56,7 +55,7 @@ static enum client_outcome over_resp(struct keys_job *job)
     struct get *get = (struct get *)job;
     struct answer_piece piece;
     buffer_reset(&get->value, 0);
-    enum client_outcome outcome = ask(job, (const char *[]){"GET", NULL});
+    enum client_outcome outcome = ask(job, "GET", "");
     if (client_resp_said(&job->resp, "WRONGTYPE ")) return read_collection(get);
     struct bytes rest = job->resp.reply;
     if (outcome != CLIENT_DONE || keys_take(&rest, ANSWER_NOTHING, &piece)) return outcome;
@@ -123,8 +122,7 @@ static const char *const habits[][2] = {{"prefix", "write `duramen scan PREFIX -
 
 const struct subcommand cli_get = {"get", "print the value of a key", run_get, KEYS(options), "KEY",
     1, 1, .missing = "which key? write: get KEY", .habits = habits,
-    .doc = "Prints the value of a key, and a line end; a hash, list, set, sorted set or stream as "
-           "JSON.\v"
+    .doc = "Prints the value of a key, and a line end; any other type than a string as JSON.\v"
            "Exit code 5: there is no such key. On a terminal, a value that is not text is shown in "
            "quotes, with escapes. A key that begins with - must follow --.\n\n"
            "Examples:\n"

@@ -5,6 +5,7 @@
 #include "cli/migration/follower.h"
 #include "types/collection/stream.h"
 #include "types/hll.h"
+#include "types/json/digest.h"
 
 /* Both sides get the same commands, in three rounds: for type and expiry, for the size, and for the content. A digest
  * of the replies stands for a key. Of a large value only the size and the ends are compared, as it may have to be read
@@ -15,9 +16,10 @@
 
 enum { WHOLE_MAX = 1000, TAIL = 100, SKEW_MS = 1000, NO_KEY = -2 };
 enum { WINDOW_MIN = 16 << 10 /* holds a HyperLogLog */, WINDOW_MAX = 256 << 10 };
+enum { WHOLE_DOCUMENT_MAX = 4 << 20 };
 
 /* How the elements of a reply enter the digest. */
-enum digest { IN_ORDER, AS_STRING, AS_SCORED, AS_SET, AS_HASH, AS_GROUPS, IGNORED };
+enum digest { IN_ORDER, AS_STRING, AS_SCORED, AS_SET, AS_HASH, AS_GROUPS, AS_JSON, IGNORED };
 
 struct query {
     const char *command, *arguments;
@@ -25,22 +27,30 @@ struct query {
 };
 
 static const struct type_queries {
-    const char *name;
-    struct query size, whole, page;
+    struct query size, whole,
+        page; /* without a command for `whole`, the reply of `size` says all */
     const char *scan; /* lists the members for `page`; NULL: `page` takes a range */
 } types[] = {
-    {"string", {"STRLEN", "", IGNORED}, {"GET", "", AS_STRING}, {"GETRANGE", "", IN_ORDER}, NULL},
-    {"stream", {"XLEN", "", IN_ORDER}, {"XRANGE", "- + COUNT 1000", IN_ORDER},
+    [TYPE_STRING] = {{"STRLEN", "", IGNORED}, {"GET", "", AS_STRING}, {"GETRANGE", "", IN_ORDER},
+        NULL},
+    [TYPE_STREAM] = {{"XLEN", "", IN_ORDER}, {"XRANGE", "- + COUNT 1000", IN_ORDER},
         {"XRANGE", "", IN_ORDER}, NULL},
-    {"hash", {"HLEN", "", IN_ORDER}, {"HGETALL", "", AS_HASH}, {"HGET", "", IN_ORDER}, "HSCAN"},
-    {"set", {"SCARD", "", IN_ORDER}, {"SMEMBERS", "", AS_SET}, {"SISMEMBER", "", IN_ORDER},
+    [TYPE_HASH] = {{"HLEN", "", IN_ORDER}, {"HGETALL", "", AS_HASH}, {"HGET", "", IN_ORDER},
+        "HSCAN"},
+    [TYPE_SET] = {{"SCARD", "", IN_ORDER}, {"SMEMBERS", "", AS_SET}, {"SISMEMBER", "", IN_ORDER},
         "SSCAN"},
-    {"list", {"LLEN", "", IN_ORDER}, {"LRANGE", "0 999", IN_ORDER}, {"LRANGE", "", IN_ORDER}, NULL},
-    {"zset", {"ZCARD", "", IN_ORDER}, {"ZRANGE", "0 999 WITHSCORES", AS_SCORED},
+    [TYPE_LIST] = {{"LLEN", "", IN_ORDER}, {"LRANGE", "0 999", IN_ORDER}, {"LRANGE", "", IN_ORDER},
+        NULL},
+    [TYPE_ZSET] = {{"ZCARD", "", IN_ORDER}, {"ZRANGE", "0 999 WITHSCORES", AS_SCORED},
         {"ZRANGE", "WITHSCORES", AS_SCORED}, NULL},
+    [TYPE_JSON] = {.size = {"JSON.ARRLEN", "$", IN_ORDER}, .whole = {"JSON.GET", "", AS_JSON}},
+    [TYPE_BLOOM] = {.size = {"BF.DEBUG", "", IN_ORDER}},
 };
-static const struct type_queries *const strings = &types[0], *const streams = &types[1],
-                                        *const hashes = &types[2];
+_Static_assert(sizeof types / sizeof *types == TYPE_COUNT, "each type has a row");
+static const struct type_queries *const strings = &types[TYPE_STRING],
+                                        *const streams = &types[TYPE_STREAM],
+                                        *const hashes = &types[TYPE_HASH],
+                                        *const documents = &types[TYPE_JSON];
 
 /* What one side has replied to a query. */
 struct result {
@@ -53,6 +63,7 @@ struct compared_key {
     struct bytes name;
     const struct type_queries *type; /* in the target */
     uint64_t size; /* at the source */
+    uint64_t memory; /* in the target; 0: unknown */
     bool is_gone, is_paged, differs;
 };
 
@@ -100,7 +111,7 @@ static uint64_t hash_piece(
         if (hll_merge(&hll, piece->text) == OK)
             return hash64(seed, bytes_of(hll.registers, sizeof hll.registers));
     }
-    return hash64(seed, piece->text);
+    return digest == AS_JSON ? json_digest(seed, piece->text) : hash64(seed, piece->text);
 }
 
 static struct result result_of(struct bytes reply, enum digest digest)
@@ -109,9 +120,8 @@ static struct result result_of(struct bytes reply, enum digest digest)
     struct bytes label = {0};
     (void)reply_take(&reply, &piece);
     struct result result = {.number = piece.number};
-    for (size_t i = 0; piece.type == ANSWER_STATUS && i < sizeof types / sizeof *types; i++) {
-        if (bytes_is_word(piece.text, types[i].name)) result.type = &types[i];
-    }
+    if (piece.type == ANSWER_STATUS && type_named(piece.text) != TYPE_COUNT)
+        result.type = &types[type_named(piece.text)];
     uint64_t chain = hash_piece(0, &piece, digest, false);
     for (bool is_second = false; reply_take(&reply, &piece);
         is_second = !is_second, label = piece.text) {
@@ -185,6 +195,13 @@ static enum err ask_target(struct round *round)
                                                                                    : ERR_CLOSED;
 }
 
+/* Modules have many texts for a key that is missing or has another type. */
+static bool is_refusal_of_module(const struct client_resp *source, const struct compared_key *key)
+{
+    return key->type != NULL && value_type_row((uint8_t)(key->type - types))->module != NULL &&
+        (client_resp_said(source, "ERR ") || client_resp_said(source, "Existing key"));
+}
+
 /* A key may have changed its type since the last round, so such a refusal is only a difference. */
 static enum err take_source(struct client_resp *source, struct sent_query *query)
 {
@@ -192,7 +209,7 @@ static enum err take_source(struct client_resp *source, struct sent_query *query
     if (client_resp_said(source, "ERR unknown command `PEXPIRETIME"))
         return OK; /* before Redis 7.0 */
     if (!is_done && !client_resp_said(source, "WRONGTYPE") &&
-        !client_resp_said(source, "ERR no such key"))
+        !client_resp_said(source, "ERR no such key") && !is_refusal_of_module(source, query->key))
         return ERR_AGAIN;
     query->source = result_of(source->reply, query->digest);
     if (!is_done || (query->digest != IGNORED && query->source.digest != query->target.digest))
@@ -312,8 +329,38 @@ static enum err compare_members(struct round *round, struct compared_key *key)
     return OK;
 }
 
+/* Of a large array this compares the ends, and of a large object the sizes of its members. A reply that exceeds the
+ * window is left out. */
+static enum err compare_document(struct round *round, struct compared_key *key)
+{
+    static const struct query outline[] = {{"JSON.GET", "$[:100]", AS_JSON},
+        {"JSON.GET", "$[-100:]", AS_JSON}, {"JSON.OBJLEN", "$.*", AS_SET},
+        {"JSON.ARRLEN", "$.*", AS_SET}};
+    enum { FOR_ARRAYS = 2 };
+    struct answer_piece members = {0};
+    if (key->memory <= WHOLE_DOCUMENT_MAX) { /* that is only an estimate */
+        begin_round(round);
+        add_query(round, documents->whole, key, NULL);
+        TRY(ask_target(round));
+        if (round->queries.at[0].cost <= WHOLE_DOCUMENT_MAX) return ask_source(round, false);
+    }
+    begin_round(round);
+    add_query(round, (struct query){"JSON.OBJLEN", "$", IN_ORDER}, key, NULL);
+    TRY(ask_both(round, false));
+    struct bytes reply = round->feed->follower->target.resp.reply;
+    bool is_object = reply_take(&reply, &members) && reply_take(&reply, &members) &&
+        members.type == ANSWER_INTEGER;
+    if (key->differs || (is_object && members.number > WHOLE_MAX)) return OK;
+    begin_round(round);
+    for (size_t i = 0; i < sizeof outline / sizeof *outline; i++) {
+        if ((i >= FOR_ARRAYS) == is_object) add_query(round, outline[i], key, NULL);
+    }
+    return ask_both(round, true);
+}
+
 static enum err compare_pages(struct round *round, struct compared_key *key)
 {
+    if (key->type == documents) return compare_document(round, key);
     /* one more byte shows whether the target's string is longer */
     if (key->type == strings) return compare_span(round, key, 0, key->size + 1);
     if (key->type->scan != NULL) return key->size <= WHOLE_MAX ? compare_members(round, key) : OK;
@@ -347,6 +394,11 @@ static enum err excuse_expired_fields(struct round *round, struct compared_key *
 static bool is_open(const struct compared_key *key)
 {
     return key->type != NULL && !key->differs && !key->is_gone;
+}
+
+static bool has_more(const struct compared_key *key)
+{
+    return is_open(key) && key->type->whole.command != NULL;
 }
 
 static enum err compare_types(struct round *round, struct compared_key *keys, size_t count)
@@ -386,12 +438,16 @@ static enum err compare_sizes(struct round *round, struct compared_key *keys, si
     begin_round(round);
     for (struct compared_key *key = keys; key < keys + count; key++) {
         key->is_paged = key->size > (key->type == strings ? window : WHOLE_MAX);
-        if (is_open(key) && !key->is_paged && key->type != strings)
+        if (has_more(key) && !key->is_paged && key->type != strings)
             add_query(round, (struct query){"MEMORY USAGE", "", IGNORED}, key, NULL);
     }
     TRY(ask_target(round));
-    for (size_t i = 0; i < round->queries.count; i++)
-        round->queries.at[i].key->is_paged = round->queries.at[i].target.number > (int64_t)window;
+    for (size_t i = 0; i < round->queries.count; i++) {
+        struct compared_key *key = round->queries.at[i].key;
+        int64_t memory = round->queries.at[i].target.number;
+        key->memory = memory > 0 ? (uint64_t)memory : 0;
+        key->is_paged = key->memory > window;
+    }
     return OK;
 }
 
@@ -405,11 +461,11 @@ static enum err compare(struct round *round, struct compared_key *keys, size_t c
     TRY(compare_sizes(round, keys, count));
     begin_round(round);
     for (struct compared_key *key = keys; key < keys + count; key++) {
-        if (is_open(key) && !key->is_paged) add_query(round, key->type->whole, key, NULL);
+        if (has_more(key) && !key->is_paged) add_query(round, key->type->whole, key, NULL);
     }
     TRY(ask_both(round, true));
     for (struct compared_key *key = keys; key < keys + count; key++) {
-        if (is_open(key) && key->is_paged) TRY(compare_pages(round, key));
+        if (has_more(key) && key->is_paged) TRY(compare_pages(round, key));
     }
     return excuse_expired_fields(round, keys, count);
 }

@@ -152,7 +152,7 @@ static const struct option_spec options[] = {NODE_OPTIONS,
         "permanent",
         .words = "any|redis-7|redis-8|valkey|redis-8.0"},
     {"skip-unsupported", NULL, OPTION_SWITCH, OPTION_FIELD(struct export_input, skip), "",
-        "leave out the libraries that Redis cannot load, and name them"},
+        "leave out the libraries and types that the server cannot load, and name them"},
     {"bucket", "NAME", OPTION_TEXT, 'b', OPTION_FIELD(struct export_input, bucket), "",
         "only this bucket, as database 0"},
     {0}};

@@ -247,7 +247,8 @@ static uint32_t format_of(struct node *node, uint16_t range)
 {
     bool quotas = false;
     uint32_t level = level_used(node, range);
-    if (level >= LEVEL_LARGE) return BACKUP_FORMAT;
+    if (level >= LEVEL_MODULE_TYPES) return BACKUP_FORMAT;
+    if (level >= LEVEL_LARGE) return BACKUP_FORMAT_PAGES;
     if (level >= LEVEL_STREAM_CLAIMS ||
         engine_count_range(node->host.engine, range, REGROUP_BUCKET) > 0)
         return BACKUP_FORMAT_LAYOUTS;
@@ -266,7 +267,7 @@ static void note_place(
 {
     const struct group *group = node->host.groups[range->id];
     range->format = format_of(node, range->id);
-    if (share->is_older_cut && range->format == BACKUP_FORMAT &&
+    if (share->is_older_cut && range->format == BACKUP_FORMAT_PAGES &&
         node_mark_prefix(node, range->id, NODE_ALL_BUCKETS, bytes_of("", 0)))
         range->format = BACKUP_FORMAT_LAYOUTS;
     uint64_t keys = share->image != NULL ? image_estimate(share->image, range->id) : 0;

@@ -14,8 +14,10 @@ uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_s
         !numbers_enter(node, effect->range, effect->bucket))
         return NULL;
     if (!together_admits(node, effect)) return NULL;
-    /* the pages of a string are swept like those of a hash, and 0.8.0 restores only that chore */
-    if (effect->flags == PAGED_STRING && stored_decode(effect->bucket).kind == NODE_CHORE_BUCKETS)
+    /* the pages of newer types are swept like those of a hash, and older releases restore only that chore */
+    if ((effect->flags & VALUE_LARGE) != 0 &&
+        (effect->flags == PAGED_STRING || value_type_row(effect->flags)->module != NULL) &&
+        stored_decode(effect->bucket).kind == NODE_CHORE_BUCKETS)
         effect->flags = TYPE_HASH | VALUE_LARGE;
     return use_concerns(node, group, effect->bucket)
         ? txn_append_counted(node, group, effect, value_size)
@@ -178,6 +180,8 @@ uint8_t *node_put_as(
         is_new = true;
         level = LEVEL_LARGE;
     }
+    if (is_new && value_type_row(value->flags)->level > level && bucket < NODE_BUCKETS_MAX)
+        level = value_type_row(value->flags)->level;
     if (is_new && !level_note_use(node, range, purges ? LEVEL_BULK : level)) return NULL;
     return replace(node, &effect, value->bytes);
 }

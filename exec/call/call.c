@@ -253,10 +253,19 @@ bool call_allows_collections(struct call *call)
     return false;
 }
 
+static bool allows_type(struct call *call, uint8_t flags)
+{
+    const struct value_type *type = value_type_row(flags);
+    if (!call_allows_collections(call)) return false;
+    return node_level(call->node) >= type->level ||
+        reply_error(call, "the type %s cannot be used until all members run %s or newer",
+            type->name, release_with(type->level));
+}
+
 bool call_rewrite(
     struct call *call, struct bytes key, const struct value *value, const struct value *old)
 {
-    if (value->flags != TYPE_STRING && !call_allows_collections(call)) return false;
+    if (value->flags != TYPE_STRING && !allows_type(call, value->flags)) return false;
     const struct mode *mode = call_mode(call);
     if (mode->put_borrowed != NULL && mode->put_borrowed(call, key, value)) return true;
     uint8_t *at = call_put_begin(call, key, value, old);

@@ -171,7 +171,7 @@ enum notify_class {
     NOTIFY_NEW = 1 << 10,
     NOTIFY_MISS = 1 << 11,
     NOTIFY_EVICTED = 1 << 12,
-    NOTIFY_MODULE = 1 << 13, /* accepted, but has no events */
+    NOTIFY_MODULE = 1 << 13, /* JSON documents and Bloom filters */
 };
 
 /* For call_notify(). */
@@ -222,6 +222,8 @@ static inline bool subcommand_has_at_most(struct call *call, uint32_t most)
 void reply_help(struct call *call);
 /* Returns whether the reply written since `mark` is too long. A command with a large result should then stop. */
 bool call_too_long(const struct call *call, size_t mark);
+/* The same for a reply of this size, before it is written. */
+bool call_would_be_too_long(const struct call *call, size_t size);
 /* Like call_too_long(), for a reply of this size from another node. */
 bool client_reply_is_too_long(const struct op_client *client, size_t size);
 /* Replaces the reply written since `mark` with the error for a reply that is too long. */

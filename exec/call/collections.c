@@ -78,7 +78,8 @@ static bool has_collections(struct call *call)
     if (call_has(call, MODE_COLLECTIONS)) return true;
     return answer_error(&call->answer, ANSWER_NOT_IN_MODE,
         "hashes, lists, sorted sets and streams need a bucket of mode leader or directory; so do "
-        "sets, except that mode gossip has SADD, SREM, SCARD, SISMEMBER and SMEMBERS");
+        "JSON documents, Bloom filters and sets, except that mode gossip has SADD, "
+        "SREM, SCARD, SISMEMBER and SMEMBERS");
 }
 
 static bool allows_expiring_fields(struct call *call)

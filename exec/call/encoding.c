@@ -84,7 +84,7 @@ static bool is_compact_list(struct collection *list, int64_t limit)
 const char *encoding_of(struct collection *collection, const struct encoding_limits *limits)
 {
     uint8_t type = collection_type(collection);
-    if (type == TYPE_STREAM) return "stream";
+    if (collection_encoding(collection) != NULL) return collection_encoding(collection);
     if (type == TYPE_LIST)
         return is_compact_list(collection, limits->list_size) ? "listpack" : "quicklist";
     if (type == TYPE_ZSET) {

@@ -128,7 +128,7 @@ struct part_store part_store_of(
     uint64_t cut_steps = node_level(host->node) >= LEVEL_BULK ? direct_steps(host) / CUT_SHARE : 0;
     return (struct part_store){
         .store = {get, put, remove_part, sweep_later, new_id, random_below, .cut_steps = cut_steps,
-            .prefetch = prefetch},
+            .prefetch = prefetch, .plain_max = host->plain_string_max},
         .host = host,
         .view = view,
         .range = range,

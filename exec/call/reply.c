@@ -149,19 +149,29 @@ void reply_help(struct call *call)
     }
 }
 
-bool client_reply_is_too_long(const struct op_client *client, size_t size)
+static bool is_over_limit(const struct op_host *host, size_t size)
 {
     enum { ALWAYS_FITS = 1 << 10 };
-    /* a versioned answer has one value, and its door looks for room */
-    return size > ALWAYS_FITS && !client_is_versioned(client) &&
-        size > client->host->answer_max(client->host->ctx);
+    return size > ALWAYS_FITS && size > host->answer_max(host->ctx);
+}
+
+/* A versioned answer has one value, and its door looks for room. */
+bool client_reply_is_too_long(const struct op_client *client, size_t size)
+{
+    return !client_is_versioned(client) && is_over_limit(client->host, size);
 }
 
 bool call_too_long(const struct call *call, size_t mark)
 {
     progress_count(host_scratch(call->host)->items++);
-    size_t size = answer_size(&call->answer) - mark;
-    if (!client_reply_is_too_long(call->client, size)) return false;
+    return call_would_be_too_long(call, answer_size(&call->answer) - mark);
+}
+
+bool call_would_be_too_long(const struct call *call, size_t size)
+{
+    if (!is_over_limit(call->host, size) ||
+        (client_is_versioned(call->client) && command_has(call->command, COMMAND_VERSIONED)))
+        return false;
     client_note_long_reply(call->client, size);
     return true;
 }

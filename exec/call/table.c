@@ -35,12 +35,14 @@ static uint32_t slot_of(struct bytes name)
     return (hash ^ (hash >> 16)) % SLOTS;
 }
 
+#define MODULE_CATEGORY(constant, number, stem, ...) {#stem, "@" #stem " "},
+
 static const char *category_of_group(const char *group)
 {
     static const char *const categories[][2] = {{"string", "@string "}, {"bitmap", "@bitmap "},
         {"hash", "@hash "}, {"list", "@list "}, {"set", "@set "}, {"sorted-set", "@sortedset "},
         {"stream", "@stream "}, {"geo", "@geo "}, {"hyperloglog", "@hyperloglog "},
-        {"pubsub", "@pubsub "}};
+        {"pubsub", "@pubsub "}, REGISTRY_VALUE_TYPES(REGISTRY_NOTHING, MODULE_CATEGORY)};
     for (size_t i = 0; i < sizeof categories / sizeof *categories; i++) {
         if (strcmp(group, categories[i][0]) == 0) return categories[i][1];
     }

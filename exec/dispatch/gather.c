@@ -101,12 +101,15 @@ void gather_put_arguments(
     const struct gather *gather, uint32_t part, const struct call *call, struct buffer *out)
 {
     ASSERT(part < gather->part_count && call->command == gather->command);
-    codec_put_u32(out, 1 + gather->parts[part].count * gather->step);
+    uint32_t end = gather->first + gather->key_count * gather->step; /* every part gets what follows */
+    codec_put_u32(out, 1 + gather->parts[part].count * gather->step + call->argc - end);
     codec_put_text(out, call->argv[0]);
     for (uint32_t i = gather->parts[part].first; i != END; i = gather->keys[i].next) {
         for (uint32_t j = 0; j < gather->step; j++)
             codec_put_text(out, call->argv[gather->first + i * gather->step + j]);
     }
+    for (uint32_t i = end; i < call->argc; i++)
+        codec_put_text(out, call->argv[i]);
 }
 
 /* ---- answers ---- */

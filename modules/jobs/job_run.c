@@ -180,7 +180,7 @@ static enum err use_collection(
         slot->collection = call_create(
             run->call, run->input->keys[request->key], type == TYPE_STRING ? TYPE_SET : type, 0);
         if (slot->collection == NULL) return ERR_REPLIED;
-    } else if (slot->state != SLOT_OPEN || collection_type(slot->collection) == TYPE_STREAM ||
+    } else if (slot->state != SLOT_OPEN || !collection_has_elements(slot->collection) ||
         (type != TYPE_STRING && type != collection_type(slot->collection))) {
         return ERR_MISMATCH;
     }

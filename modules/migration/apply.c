@@ -5,6 +5,7 @@
 #include "exec/call/scratch.h"
 #include "modules/buckets/databases.h"
 #include "modules/migration/migration.h"
+#include "types/bloom/bloom.h"
 #include "types/collection/stream.h"
 #include "types/hll.h"
 
@@ -93,6 +94,14 @@ static bool is_repeated_delete(const struct call *one)
         strcmp(one->command->name, "function|delete") == 0;
 }
 
+/* Redis propagates BF.ADD also if the filter was full. */
+static bool is_refused_item(const struct call *one, struct bytes reply)
+{
+    struct bytes text;
+    return one->command != NULL && strcmp(one->command->name, "bf.add") == 0 &&
+        answer_error_in(reply, &text) && bytes_is_word(text, BLOOM_FULL_TEXT);
+}
+
 /* Runs the command at argument *at, and moves that behind it. False: an error is answered. */
 static bool replay(
     struct call *call, const struct bucket_set *locked, uint32_t *at, struct buffer *reply)
@@ -116,7 +125,9 @@ static bool replay(
     run_one(&one, bucket_set_has(locked, (uint16_t)database));
     call->abort = one.abort;
     call->retry = one.retry;
-    if (one.answer.error == ANSWER_SOUND || is_repeated_delete(&one)) return true;
+    if (one.answer.error == ANSWER_SOUND || is_repeated_delete(&one) ||
+        is_refused_item(&one, buffer_view(reply)))
+        return true;
     struct bytes text = bytes_of_text("out of memory"), key = one.argv[one.argc > 1];
     (void)answer_error_in(buffer_view(reply), &text);
     if (one.command != NULL && one.command->only_key != 0) key = one.argv[one.command->only_key];

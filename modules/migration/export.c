@@ -22,6 +22,7 @@ struct rdb_export {
     bool writes; /* the second pass */
     struct rdb_writer writer;
     uint32_t features;
+    uint32_t types; /* a bit for each type that a key has */
     uint64_t keys[NODE_BUCKETS_MAX];
     uint16_t databases[NODE_BUCKETS_MAX];
 };
@@ -133,6 +134,8 @@ static void take_key(struct rdb_export *self, uint16_t bucket, struct bytes key,
         (is_record && !leaderless_value(record, self->spool.source.time_ms, number, &value)) ||
         (value.expires_ms != 0 && value.expires_ms <= self->spool.source.time_ms))
         return;
+    if (value_type(value.flags) < TYPE_COUNT) self->types |= 1u << value_type(value.flags);
+    if (!rdb_target_loads(self->config.target, value_type(value.flags))) return;
     if (value.flags == TYPE_STRING) {
         if (begin_key(self, bucket, key, &value)) rdb_file_string(&self->writer, value.bytes);
     } else if (is_record) {
@@ -262,6 +265,24 @@ static void begin_file(struct rdb_export *self)
     }
 }
 
+static void check_types(struct rdb_export *self)
+{
+    for (uint8_t type = 0; type < (uint8_t)TYPE_COUNT; type++) {
+        const struct value_type *row = value_type_row(type);
+        if ((self->types >> type & 1) == 0 || row->module == NULL) continue;
+        if (rdb_target_loads(self->config.target, type)) {
+            note(self, "the server that loads this file needs a module for keys of type %s (%s)",
+                row->name, row->module);
+        } else if (self->config.skips) {
+            note(self, "Valkey cannot load keys of type %s, so they are left out", row->name);
+        } else {
+            spool_fail(&self->spool,
+                "Valkey cannot load keys of type %s; leave them out with --skip-unsupported",
+                row->name);
+        }
+    }
+}
+
 static void check_bucket(struct rdb_export *self)
 {
     bool found = self->config.bucket == NULL;
@@ -302,7 +323,7 @@ const char *export_add(struct rdb_export *self, struct bytes backup)
 const char *export_finish(struct rdb_export *self, uint64_t *keys_out)
 {
     static void (*const steps[])(struct rdb_export *) = {
-        check_bucket, run_pass, begin_file, choose_databases};
+        check_bucket, run_pass, check_types, begin_file, choose_databases};
     struct buffer out = {0};
     self->writer =
         (struct rdb_writer){.out = &out, .write = self->config.write, .ctx = self->config.ctx};

@@ -1,5 +1,6 @@
 #include "modules/restore/downgrade.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/io.h"
@@ -21,6 +22,7 @@
  *
  * The log must continue a full backup of 0.8.0's continuous backup. So while its mark is there, the result keeps all
  * records, numbers, indexes and hashes, and only the strings leave their pages.
+ * For 0.9.0 nothing changes but the header.
  *
  * The leaders could convert while they send, without a temporary file. But a leader may run the previous release, and
  * a format without gathered buckets needs one leader's keys sorted into the ranges of the others. */
@@ -32,6 +34,7 @@ struct downgrade {
     struct downgrade_config config;
     struct backup_header header; /* of the result; `ranges` is 0 before the first bytes */
     bool passes_through, is_refused;
+    bool may_have_modules; /* their types */
     bool keeps_log; /* the result is a state of the cluster's log */
     bool writes_staged; /* then the second pass takes a range's plain numbers first */
     struct memtable *edits; /* under plain numbers */
@@ -89,6 +92,11 @@ static bool lacks(const struct downgrade *self, uint32_t format)
 static bool is_for_0_8(const struct downgrade *self)
 {
     return self->header.format == BACKUP_FORMAT_LAYOUTS;
+}
+
+static bool is_for_0_9(const struct downgrade *self)
+{
+    return self->header.format == BACKUP_FORMAT_PAGES;
 }
 
 /* Returns the range of a gathered bucket that the result must have spread, or 0. */
@@ -406,6 +414,20 @@ static void convert_entry(struct spool *spool, struct backup_entry entry)
     }
 }
 
+/* No conversion removes a value of a newer type, so even one that has expired or is being moved counts. */
+static void find_newer_type(struct spool *spool, struct backup_entry entry)
+{
+    struct downgrade *self = (struct downgrade *)spool;
+    struct stored_bucket stored = stored_decode_key(entry.key);
+    const struct value_type *type = value_type_row(entry.value.flags);
+    char what[64];
+    keep_alive(self);
+    if (entry.range == META_RANGE || stored.kind != NODE_KEY_BUCKETS || type->level <= LEVEL_LARGE)
+        return;
+    (void)snprintf(what, sizeof what, "a key of type %s", type->name);
+    refuse(self, stored.owner, what);
+}
+
 static void find_mark(struct spool *spool, struct backup_entry entry)
 {
     if (bytes_is_word(name_of(&entry), ALL_KEYS_MARK))
@@ -552,7 +574,7 @@ static void write_for_log(struct spool *spool, struct backup_entry entry)
         (source_is_live(&spool->source, &entry) &&
             memtable_get(self->edits, entry.range, key, &entry.value) == MEMTABLE_GONE))
         return;
-    if (entry.value.flags == PAGED_STRING) {
+    if (entry.value.flags == PAGED_STRING && !is_for_0_9(self)) {
         with_collection(self, &entry, append_string);
     } else {
         append(self, entry.key, entry.value);
@@ -612,6 +634,7 @@ static enum err take_header(struct downgrade *self, struct bytes backup)
     TRY(backup_header_decode(backup.at, &self->header, &given));
     if (!map_ranges_valid(self->header.ranges)) return ERR_CORRUPT;
     self->passes_through = given <= wanted && (given != BACKUP_FORMAT_USERS || wanted > given);
+    self->may_have_modules = given > BACKUP_FORMAT_PAGES;
     self->header.format = wanted < BACKUP_FORMAT_STRINGS ? BACKUP_FORMAT_LEAST : wanted;
     self->edits = memtable_new(self->header.ranges + 1, (uintptr_t)self);
     return self->edits != NULL ? OK : ERR_NOMEM;
@@ -635,10 +658,13 @@ const char *downgrade_finish(struct downgrade *self)
     struct spool *spool = &self->spool;
     if (self->passes_through) return spool_failure(spool);
     spool_seal(spool);
+    self->keeps_log = is_for_0_9(self);
+    if (self->may_have_modules) spool_visit_all(spool, find_newer_type);
     for (uint16_t range = 1; range <= (uint16_t)self->header.ranges && is_for_0_8(self); range++)
         spool_visit(spool, range, NUMBERS_BUCKET, NUMBERS_BUCKET, find_mark);
     if (spool_failure(spool) == NULL && !self->keeps_log) convert_ranges(self);
-    spool_visit_all(spool, self->keeps_log ? convert_for_log : convert_entry);
+    if (!is_for_0_9(self))
+        spool_visit_all(spool, self->keeps_log ? convert_for_log : convert_entry);
     /* A command starts over when a file ends with a failure, which is of no use after a refusal. */
     bool can_explain = self->header.format != BACKUP_FORMAT_LEAST && spool->check.ranges != NULL;
     if (spool_failure(spool) != NULL &&

@@ -225,7 +225,10 @@ enum err fill_add(struct fill *fill, uint16_t bucket, struct bytes key, const st
     if (node_bucket_name(node, owner) == NULL) return ERR_AGAIN;
     if (was_gathered && node_bucket_range(node, owner) == 0)
         return node_bucket_settings(node, owner)->layout.attempt != 0 ? ERR_BUSY : ERR_CLOSED;
-    if (typed && node_level(node) < LEVEL_COLLECTIONS) return ERR_UNSUPPORTED;
+    if (typed &&
+        (node_level(node) < LEVEL_COLLECTIONS ||
+            node_level(node) < value_type_row(value->flags)->level))
+        return ERR_UNSUPPORTED;
     if (node_needs_large(bucket, value) && node_level(node) < LEVEL_LARGE) return ERR_UNSUPPORTED;
     fill->found.keys += !slotted;
     if (slotted || (value->flags & VALUE_LARGE) != 0) return add_slotted(fill, bucket, key, value);

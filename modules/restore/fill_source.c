@@ -120,6 +120,8 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
     if ((bucket < NODE_BUCKETS_MAX && value_type(entry->value.flags) == TYPE_STREAM) ||
         (node_is_of_collections(bucket) && entry->value.flags == CHORE_PURGES))
         source->streams = true;
+    if (bucket < NODE_BUCKETS_MAX && value_type_row(entry->value.flags)->level > source->type_level)
+        source->type_level = value_type_row(entry->value.flags)->level;
     if (stored_decode(bucket).kind == NODE_VERTEX_BUCKETS) learn_fence(source, entry);
     return bucket == OWN_LANE_BUCKET ? learn_lane(source, entry) : OK;
 }

@@ -93,6 +93,8 @@ bool log_suits_older(struct bytes entries, bool reads_pages)
             struct value value = {.bytes = effect.value, .flags = effect.flags};
             bool is_large = effect.kind == EFFECT_PUT && node_needs_large(effect.bucket, &value);
             if (effect.kind == EFFECT_PATCH_KEY || (is_large && !reads_pages)) return false;
+            if (effect.kind == EFFECT_PUT && value_type_row(effect.flags)->level > LEVEL_LARGE)
+                return false;
         }
     }
     return true;

@@ -39,7 +39,7 @@ static enum backup_scope cut_scope(const struct request *request)
 {
     struct bytes agent = request->head->command;
     if (agent.size == 0) return BACKUP_CUT;
-    if (request_backup_format(request) < BACKUP_FORMAT) return BACKUP_OLDER_CUT;
+    if (request_backup_format(request) < BACKUP_FORMAT_PAGES) return BACKUP_OLDER_CUT;
     for (struct bytes word; agent.size > 0;) {
         (void)text_cut(&agent, ' ', &word);
         if (bytes_is_word(word, BACKUP_READS_KEY_PATCHES)) return BACKUP_CUT;
@@ -183,13 +183,14 @@ static void answer_binary(struct request *request)
     request->outcome.type = "application/octet-stream";
 }
 
-static bool may_read_cut(const struct request *request)
+/* Returns the format of the cut in request->value, if its command cannot read that; else 0. */
+static uint32_t newer_format(const struct request *request)
 {
     struct backup_header header;
     uint32_t format;
     ASSERT(request->value.size >= BACKUP_HEADER_SIZE);
-    return backup_header_decode(request->value.at, &header, &format) == OK &&
-        format <= request_backup_format(request);
+    if (backup_header_decode(request->value.at, &header, &format) != OK) return BACKUP_FORMAT;
+    return format > request_backup_format(request) ? format : 0;
 }
 
 void request_make_cut(struct request *request)
@@ -203,12 +204,16 @@ void request_make_cut(struct request *request)
         request_defer(request);
         return;
     }
-    if (err == OK && may_read_cut(request)) {
+    uint32_t newer = err == OK ? newer_format(request) : 0;
+    if (err == OK && newer == 0) {
         answer_binary(request);
     } else if (err == OK) {
         request->value.size = 0;
         request_fail(request, 409, "refused",
-            "the cluster's log has strings in pages or elements of 16 MiB or more, which this "
+            newer > BACKUP_FORMAT_PAGES
+                ? "the cluster has stored JSON documents or Bloom filters, which this version of "
+                  "`duramen backup` cannot read; upgrade it"
+                : "the cluster's log has strings in pages or elements of 16 MiB or more, which this "
             "version of `duramen backup` cannot read; upgrade it, or finish the nodes' upgrade");
     } else {
         snprintf(request->message, sizeof request->message, "%s",

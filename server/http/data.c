@@ -193,7 +193,7 @@ static struct outcome outcome_of_key(struct request *request, const struct versi
 static void write_collection(struct request *request, struct bytes elements)
 {
     struct buffer json = {0};
-    enum err err = json_answer(&(struct json_writer){.out = &json}, NULL, &elements);
+    enum err err = json_answer_value(&json, elements);
     if (err != OK) request->outcome = outcome_err(err);
     if (err == OK && request_has_room(request, json.size, json.size)) {
         request->value = json;
@@ -203,15 +203,13 @@ static void write_collection(struct request *request, struct bytes elements)
     }
 }
 
+#define NEEDS_ROW(constant, number, stem, name, level, command, ...) [constant] = command " KEY",
+
 /* The command that shows all elements of a value: GET does not. */
 static const char *needs_of_type(uint8_t type)
 {
-    static const char *const needs[TYPE_COUNT] = {[TYPE_HASH] = "hgetall KEY",
-        [TYPE_LIST] = "lrange KEY",
-        [TYPE_SET] = "smembers KEY",
-        [TYPE_ZSET] = "zrange KEY",
-        [TYPE_STREAM] = "xrange KEY"};
-    return type < TYPE_COUNT && needs[type] != NULL ? needs[type] : NEEDS_NO_MORE;
+    static const char *const needs[] = {REGISTRY_VALUE_TYPES(NEEDS_ROW, NEEDS_ROW)};
+    return type_is_collection(type) ? needs[type] : NEEDS_NO_MORE;
 }
 
 void request_run_key(struct request *request)

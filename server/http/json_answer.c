@@ -116,3 +116,12 @@ enum err json_answer(struct json_writer *json, const char *name, struct bytes *r
     TRY(write_value(json, rest, 0));
     return json->out->failed ? ERR_NOMEM : OK;
 }
+
+enum err json_answer_value(struct buffer *out, struct bytes reply)
+{
+    struct bytes rest = reply;
+    struct answer_piece piece;
+    if (reply_take(&rest, &piece) && piece.type == ANSWER_BYTES)
+        return buffer_append(out, piece.text.at, piece.text.size);
+    return json_answer(&(struct json_writer){.out = out}, NULL, &reply);
+}

@@ -17,6 +17,7 @@
  *                                             lowest: 409 if the bucket has others
  *     POST /restore/ID?step=begin[&time_ms=N][&epoch=N][&collections=yes][&streams=yes]    {"done":N}: where to go on;
  *                                             the cluster's time and epochs go on from there
+ *     POST .. &level=N                        with begin: the cluster version that the types of the keys need
  *     POST /restore/ID?step=look              refuses as step=begin would, and changes nothing
  *     POST .. &lock=yes                       with begin and end: clients get -LOADING in between
  *     POST /restore/ID?step=evicts&bucket=NAME&max_keys=N&max_bytes=N      {"evicts":1} if its quota would evict
@@ -62,6 +63,7 @@ enum {
     AT_STREAMS,
     AT_LOCK,
     AT_FLOOR,
+    AT_LEVEL,
     PARAMETERS
 };
 
@@ -372,8 +374,9 @@ static void start(struct request *request, enum fill_step step, const struct par
         .locks = parameters[AT_LOCK].found,
         .answered = on_filled,
         .ctx = request};
-    uint64_t time_ms = 0, ranges = 0, bucket = 0;
-    if (!parameter_number(&parameters[AT_DONE], 0, INT64_MAX, &wanted.done) ||
+    uint64_t time_ms = 0, ranges = 0, bucket = 0, level = 0;
+    if (!parameter_number(&parameters[AT_LEVEL], 0, UINT16_MAX, &level) ||
+        !parameter_number(&parameters[AT_DONE], 0, INT64_MAX, &wanted.done) ||
         !parameter_number(&parameters[AT_TIME], 0, INT64_MAX, &time_ms) ||
         !parameter_number(&parameters[AT_EPOCH], 0, (UINT64_C(1) << 53) - 1, &wanted.epoch) ||
         !parameter_number(&parameters[AT_RANGES], 0, MAP_RANGES_MAX, &ranges) ||
@@ -384,6 +387,7 @@ static void start(struct request *request, enum fill_step step, const struct par
     }
     if (parameters[AT_STREAMS].found) wanted.level = LEVEL_STREAM_CLAIMS;
     if (fill_scope(wanted.id) != NODE_ALL_BUCKETS) wanted.level = LEVEL_LOG_BACKUP;
+    if (level > wanted.level) wanted.level = (uint32_t)level;
     wanted.time_ms = (int64_t)time_ms;
     wanted.ranges = (uint32_t)ranges;
     request->compares = step == FILL_CHECK;
@@ -406,7 +410,8 @@ static void start(struct request *request, enum fill_step step, const struct par
     else if (err == ERR_UNSUPPORTED)
         request_fail(request, 409, "refused",
             "a directory bucket takes no key of more than 400 bytes, and a cluster with nodes of "
-            "an older version takes neither such keys nor collections, nor strings in pages");
+            "an older version takes neither such keys nor collections, nor strings in pages, "
+            "JSON documents or Bloom filters");
     else if (err == ERR_AGAIN)
         request_fail(
             request, 503, "unavailable", "this node does not know the bucket yet; send it again");
@@ -461,7 +466,7 @@ void request_run_restore(struct request *request)
         {.name = "epoch"}, {.name = "ranges"}, {.name = "check"}, {.name = "collections"},
         {.name = "max_keys"}, {.name = "max_bytes"}, {.name = "eviction"}, {.name = "users"},
         {.name = "layout"}, {.name = "slot"}, {.name = "streams"}, {.name = "lock"},
-        {.name = "floor"}};
+        {.name = "floor"}, {.name = "level"}};
     uint64_t kind = 0;
     bool valid = request_query(request, parameters, PARAMETERS) == OK;
     const struct parameter *step = &parameters[AT_STEP];

@@ -301,6 +301,16 @@ static void info_latencystats(
     }
 }
 
+static void info_modules(struct buffer *out, struct server *server, const struct sample *sample)
+{
+    (void)server, (void)sample;
+    for (uint8_t type = 0; type < (uint8_t)TYPE_COUNT; type++) {
+        if (value_type_row(type)->module == NULL) continue;
+        FIELD("module", "name=%s,ver=%d,api=1,filters=0,usedby=[],using=[],options=[]",
+            value_type_row(type)->module, (int)MODULE_VERSION);
+    }
+}
+
 static void info_cluster(struct buffer *out, struct server *server, const struct sample *sample)
 {
     (void)sample;
@@ -402,6 +412,7 @@ static const struct info_section {
     {"Stats", false, info_stats},
     {"Replication", false, info_replication},
     {"CPU", false, info_cpu},
+    {"Modules", false, info_modules},
     {"Commandstats", true, info_commandstats},
     {"Latencystats", true, info_latencystats},
     {"Errorstats", false, info_errorstats},

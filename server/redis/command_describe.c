@@ -443,6 +443,16 @@ static void run_command_docs(struct call *call)
     }
 }
 
+static bool is_of_module(const struct command *command, struct bytes name)
+{
+    for (uint8_t type = 0; type < (uint8_t)TYPE_COUNT; type++) {
+        const struct value_type *row = value_type_row(type);
+        if (row->module != NULL && bytes_is_word(name, row->module))
+            return strcmp(command->group, row->stem) == 0;
+    }
+    return false;
+}
+
 static void run_command_list(struct call *call)
 {
     bool filtered = call->argc == 5 && argument_is(call->argv[2], "filterby");
@@ -458,7 +468,7 @@ static void run_command_list(struct call *call)
     const struct command *table = command_table(&count);
     size_t mark = answer_array_begin(&call->answer);
     for (uint32_t i = 0; i < count; i++) {
-        bool wanted = !by_module; /* there are no modules */
+        bool wanted = !by_module || is_of_module(&table[i], call->argv[4]);
         if (by_category) wanted = command_is_in_category(&table[i], call->argv[4]);
         if (by_pattern)
             wanted = glob_match(call->argv[4], bytes_of_text(table[i].name), true, &work);

@@ -639,7 +639,19 @@ static void run_lolwut(struct call *call)
 
 static void run_module_list(struct call *call)
 {
-    answer_array(&call->answer, 0);
+    size_t array = answer_array_begin(&call->answer);
+    uint64_t count = 0;
+    for (uint8_t type = 0; type < (uint8_t)TYPE_COUNT; type++) {
+        if (value_type_row(type)->module == NULL) continue;
+        answer_map(&call->answer, 4);
+        reply_text_field(call, "name", value_type_row(type)->module);
+        reply_integer_field(call, "ver", MODULE_VERSION);
+        reply_text_field(call, "path", "");
+        answer_text(&call->answer, "args");
+        answer_array(&call->answer, 0);
+        count++;
+    }
+    answer_array_end(&call->answer, array, count);
 }
 
 static void run_debug(struct call *call)

@@ -16,7 +16,8 @@
 #define BACKUP_READS_KEY_PATCHES "key-patches"
 
 enum {
-    BACKUP_FORMAT = 8,
+    BACKUP_FORMAT = 9,
+    BACKUP_FORMAT_PAGES = 8, /* is written of a cluster that has never had a module's type */
     BACKUP_FORMAT_LAYOUTS =
         7, /* is written of a cluster that has never had a string in several parts */
     BACKUP_FORMAT_USERS = 6, /* is written of a cluster without layouts */

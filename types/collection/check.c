@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
-#include "types/collection/internal.h"
+#include "types/collection/form.h"
 
 /* Headers come first, and are kept. The parts of one collection are adjacent, but in no tree order, and a part does
  * not say whether it is a page or a string. So each part is reduced to an outline: its size and, if it decodes as a
@@ -206,7 +206,7 @@ static void walk_header(
         const struct tree *ranks = &collection->trees[BY_RANK];
         uint64_t count = walk_tree(&walk, members);
         /* members with a score or an expiry are in the second tree, too, unless they are stale */
-        bool indexed = collection->type != TYPE_LIST && collection->type != TYPE_STREAM;
+        bool indexed = collection->form->ranks_members;
         bool counted = collection_has_stale(collection)
             ? count <= members->count && walk.numbered >= ranks->count
             : count == members->count && (!indexed || walk.numbered == ranks->count);

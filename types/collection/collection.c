@@ -1,9 +1,9 @@
 #include <math.h>
 
 #include "base/check.h"
-#include "types/collection/internal.h"
+#include "types/collection/form.h"
 
-/* The types, of up to two trees:
+/* Opens and saves values of all types, and implements the first four of these:
  *
  *               BY_MEMBER                    BY_RANK
  *   set         members
@@ -22,7 +22,8 @@
  * are *stale*, and that tree's count is then above the other's. While there is such a *surplus*, a member exists only
  * if BY_RANK has it too. Only a cut raises the surplus, and only a complete pass of collection_purge() ends it.
  *
- * A large value: id | varint last part | for each tree varint root, count, and the two shifts in zigzag. */
+ * A large value: id | varint last part | for each tree varint root, count, and the two shifts in zigzag | what its
+ * value_form adds. */
 
 enum {
     /* Each change of a small collection writes all of it. Those that are changed element by element become large when
@@ -31,7 +32,7 @@ enum {
     SMALL_COUNT = 128,
     SMALL_BYTES = 1500,
     SMALL_RANKED_BYTES = LEAF_BYTES,
-    HEADER_MAX = VALUE_ID_SIZE + (1 + 4 * TREES) * VARINT_MAX + STREAM_STATE_MAX,
+    HEADER_MAX = VALUE_ID_SIZE + (1 + 4 * TREES) * VARINT_MAX,
 };
 
 static struct work *work_of(const struct collection *collection)
@@ -46,8 +47,7 @@ static bool is_ranked(const struct collection *collection)
 
 static struct tree *main_tree(struct collection *collection)
 {
-    bool by_rank = is_ranked(collection) || collection->type == TYPE_STREAM;
-    return &collection->trees[by_rank ? BY_RANK : BY_MEMBER];
+    return &collection->trees[collection->form->main_tree];
 }
 
 static bool is_large_hash(const struct collection *collection)
@@ -137,8 +137,6 @@ static size_t header_encode(const struct collection *collection, uint8_t at[HEAD
         size += varint_put(at + size, zigzag(tree->shifts[FRONT]));
         size += varint_put(at + size, zigzag(tree->shifts[BACK]));
     }
-    if (collection->type == TYPE_STREAM) size += stream_encode_state(collection, at + size);
-    if (collection->type == TYPE_STRING) size += varint_put(at + size, collection->string.size);
     return size;
 }
 
@@ -146,15 +144,14 @@ static void make_empty(
     struct collection *collection, struct work *work, struct collection_store *store)
 {
     collection->parts = (struct parts){.work = work, .store = store};
-    collection->trees[BY_MEMBER] = (struct tree){.parts = &collection->parts};
+    collection->trees[BY_MEMBER] = (struct tree){.parts = &collection->parts, .wide = true};
     collection->trees[BY_RANK] = (struct tree){.parts = &collection->parts, .ranked = true};
-    collection->trees[BY_MEMBER].wide = collection->type != TYPE_STREAM;
-    collection->trees[BY_RANK].wide = collection->type == TYPE_ZSET;
-    if (collection->type == TYPE_ZSET) collection->trees[BY_MEMBER].leaf_bytes = MEMBER_LEAF_BYTES;
     collection->walked = NULL;
     collection->order_room = NULL;
     collection->string = (struct string_head){0};
-    if (collection->type == TYPE_STREAM) stream_make_empty(collection);
+    if (collection->form->state_size > 0)
+        memset(collection->state, 0, collection->form->state_size);
+    if (collection->form->init != NULL) collection->form->init(collection);
 }
 
 static bool decode(struct collection *collection, const struct value *value)
@@ -163,55 +160,52 @@ static bool decode(struct collection *collection, const struct value *value)
     bool large = (value->flags & VALUE_LARGE) != 0;
     if (!large && rest.size == 0) return true;
     if (large && !header_decode(&rest, &collection->parts, collection->trees)) return false;
-    if (collection->type == TYPE_STREAM) return stream_decode(collection, rest);
-    if (collection->type == TYPE_STRING &&
-        !(large && varint_take(&rest, &collection->string.size) &&
-            collection->string.size <= STRING_SIZE_MAX))
-        return false;
-    return large ? rest.size == 0 : tree_decode_small(main_tree(collection), rest);
+    return collection->form->decode(collection, rest);
 }
+
+#define FORM_ROW(constant, number, stem, ...) [constant] = &stem##_form,
 
 struct collection *collection_open(
     struct work *work, struct collection_store *store, const struct value *value)
 {
-    struct collection *collection = work_take(work, sizeof *collection);
+    static const struct value_form *const forms[] = {REGISTRY_VALUE_TYPES(FORM_ROW, FORM_ROW)};
+    if (!value_is_collection(value->flags | VALUE_LARGE)) {
+        work_fail(work, ERR_CORRUPT);
+        return NULL;
+    }
+    const struct value_form *form = forms[value_type(value->flags)];
+    struct collection *collection = work_take(work, sizeof *collection + form->state_size);
     if (collection == NULL || !work_spend(work, STEPS_TO_OPEN)) return NULL;
+    collection->form = form;
+    collection->state = collection + 1;
     collection->type = value_type(value->flags);
     collection->changed = false;
     make_empty(collection, work, store);
-    if (value_is_collection(value->flags | VALUE_LARGE) && decode(collection, value))
-        return collection;
+    if (decode(collection, value)) return collection;
     work_fail(work, ERR_CORRUPT);
     return NULL;
 }
 
-static struct bytes encode_small(struct collection *collection)
+/* Returns the header, which ends with `tail`. */
+static struct bytes write_large(struct collection *collection, struct bytes tail)
 {
-    if (collection->type == TYPE_STREAM) return stream_encode_small(collection);
-    const struct page *leaf = main_tree(collection)->root;
-    size_t size = page_size(leaf);
-    uint8_t *at = work_take(work_of(collection), size);
-    if (at != NULL) page_encode(leaf, at);
-    return bytes_of(at, size);
-}
-
-static struct bytes write_large(struct collection *collection)
-{
-    uint8_t *at = work_take(work_of(collection), HEADER_MAX);
+    uint8_t *at = work_take(work_of(collection), HEADER_MAX + tail.size);
     if (at == NULL) return bytes_of(NULL, 0);
-    paged_string_flush(collection);
     tree_write(&collection->trees[BY_MEMBER]);
     tree_write(&collection->trees[BY_RANK]);
     parts_write_changes(&collection->parts);
-    return bytes_of(at, header_encode(collection, at));
+    size_t size = header_encode(collection, at);
+    (void)bytes_put(at + size, tail);
+    return bytes_of(at, size + tail.size);
 }
 
 bool collection_save(struct collection *collection, struct value *value_out)
 {
     /* nothing is written of one that is gone: the value that goes is swept as it was stored */
     if (!collection_exists(collection)) return false;
+    struct bytes bytes = collection->form->encode(collection);
     bool large = collection->parts.large;
-    struct bytes bytes = large ? write_large(collection) : encode_small(collection);
+    if (large) bytes = write_large(collection, bytes);
     if (work_of(collection)->err != OK) return false;
     value_out->bytes = bytes;
     value_out->flags = (uint8_t)(collection->type | (large ? VALUE_LARGE : 0));
@@ -220,9 +214,38 @@ bool collection_save(struct collection *collection, struct value *value_out)
 
 void collection_clear(struct collection *collection)
 {
-    collection->changed = collection->changed || main_tree(collection)->count > 0 ||
-        (collection->type == TYPE_STREAM && collection->stream.exists);
+    collection->changed =
+        collection->changed || main_tree(collection)->count > 0 || collection_exists(collection);
     make_empty(collection, work_of(collection), collection->parts.store);
+}
+
+void collection_make_large(struct collection *collection)
+{
+    ASSERT(!collection->parts.large);
+    collection->parts.large = true;
+    collection->parts.store->new_id(collection->parts.store, collection->parts.id);
+}
+
+size_t collection_plain_max(const struct collection *collection)
+{
+    enum { PLAIN_MAX = 8 << 10 };
+    const struct collection_store *store = collection->parts.store;
+    return store->plain_max != 0 ? store->plain_max : PLAIN_MAX;
+}
+
+bool collection_has_elements(const struct collection *collection)
+{
+    return collection->form->has_elements;
+}
+
+const char *collection_encoding(const struct collection *collection)
+{
+    return collection->form->encoding;
+}
+
+uint64_t collection_parts_size(struct collection *collection, uint64_t samples)
+{
+    return collection->parts.large ? collection->form->parts_size(collection, samples) : 0;
 }
 
 uint8_t collection_type(const struct collection *collection)
@@ -264,11 +287,47 @@ uint64_t collection_count(struct collection *collection)
 
 bool collection_exists(struct collection *collection)
 {
-    if (collection->type == TYPE_STRING)
-        return collection->parts.large && work_of(collection)->err == OK;
-    if (collection->type != TYPE_STREAM) return collection_count(collection) > 0;
-    return collection->stream.exists && work_of(collection)->err == OK;
+    return collection->form->exists(collection) && work_of(collection)->err == OK;
 }
+
+/* ---- the forms of hashes, sets, lists and sorted sets ---- */
+
+static void init_zset(struct collection *zset)
+{
+    zset->trees[BY_RANK].wide = true;
+    zset->trees[BY_MEMBER].leaf_bytes = MEMBER_LEAF_BYTES;
+}
+
+static bool decode_elements(struct collection *collection, struct bytes rest)
+{
+    return collection->parts.large ? rest.size == 0
+                                   : tree_decode_small(main_tree(collection), rest);
+}
+
+static struct bytes encode_elements(struct collection *collection)
+{
+    if (collection->parts.large) return bytes_of("", 0);
+    const struct page *leaf = main_tree(collection)->root;
+    size_t size = page_size(leaf);
+    uint8_t *at = work_take(work_of(collection), size);
+    if (at != NULL) page_encode(leaf, at);
+    return bytes_of(at, size);
+}
+
+static bool has_any(struct collection *collection)
+{
+    return collection_count(collection) > 0;
+}
+
+#define ELEMENTS_FORM                                                                              \
+    .has_elements = true, .decode = decode_elements, .encode = encode_elements, .exists = has_any, \
+    .parts_size = collection_sample_size
+
+const struct value_form hash_form = {ELEMENTS_FORM, .main_tree = BY_MEMBER, .ranks_members = true};
+const struct value_form set_form = {ELEMENTS_FORM, .main_tree = BY_MEMBER, .ranks_members = true};
+const struct value_form list_form = {ELEMENTS_FORM, .main_tree = BY_RANK};
+const struct value_form zset_form = {
+    ELEMENTS_FORM, .main_tree = BY_RANK, .ranks_members = true, .init = init_zset};
 
 /* ---- walking ---- */
 
@@ -430,8 +489,7 @@ static void become_large(struct collection *collection)
     const struct page *leaf = main_tree(collection)->root;
     struct tree *tree = &collection->trees[collection->type == TYPE_LIST ? BY_RANK : BY_MEMBER];
     make_empty(collection, work_of(collection), store);
-    collection->parts.large = true;
-    store->new_id(store, collection->parts.id);
+    collection_make_large(collection);
     for (const struct item *item = leaf->items; item < leaf->items + leaf->count; item++) {
         if (!item->whole || item->value_part != 0) work_fail(work_of(collection), ERR_CORRUPT);
         if (collection->type == TYPE_LIST) {
@@ -633,13 +691,11 @@ void collection_set(struct collection *collection, uint64_t position, struct byt
     check_form(collection);
 }
 
-uint64_t collection_parts_size(struct collection *collection, uint64_t samples)
+uint64_t collection_sample_size(struct collection *collection, uint64_t samples)
 {
     enum { READ_MAX = 1 << 20 };
     uint64_t seen = 0, bytes = 0;
     struct element element;
-    if (!collection->parts.large) return 0;
-    if (collection->type == TYPE_STREAM) return stream_parts_size(collection, samples);
     collection_walk(collection, 0, WALK_ANY_ORDER);
     while (seen < samples && bytes < READ_MAX && collection_next(collection, &element)) {
         uint64_t member = ITEM_BYTES + element.member.size;

@@ -5,7 +5,7 @@
 #include "storage/memtable.h"
 #include "types/collection/hints.h"
 
-/* How hashes, sets, lists, sorted sets and streams are laid out in a key-value store. Pure: all reads and writes go
+/* How values other than plain strings are laid out in a key-value store. Pure: all reads and writes go
  * through a struct collection_store. The reasons are in docs/decisions/0053-collections-are-trees-of-pages.md.
  *
  * A small collection is one value. A large one has a header as its value, and its elements in *parts*: pages and long
@@ -63,6 +63,8 @@ struct collection_store {
         struct collection_store *store, struct bytes key, struct value *part_out);
     /* These parts will be read soon: `count` keys in a row. May be NULL. */
     void (*prefetch)(struct collection_store *store, const uint8_t *keys, size_t count);
+    /* Bytes above which an edit puts a document or a filter in pages; 0: the default. */
+    uint32_t plain_max;
 };
 
 /* ---- work ---- */
@@ -114,11 +116,14 @@ struct element {
 /* Opens a stored value, or with no bytes a new collection of the type in its flags. NULL: the work has ended. */
 struct collection *collection_open(
     struct work *work, struct collection_store *store, const struct value *value);
-/* TYPE_HASH, TYPE_SET, TYPE_LIST, TYPE_ZSET, TYPE_STREAM (stream.h), or TYPE_STRING (paged_string.h). */
 uint8_t collection_type(const struct collection *collection);
+/* Returns whether it is a hash, set, list or sorted set. Each other type has a header of its own, such as stream.h. */
+bool collection_has_elements(const struct collection *collection);
+/* Returns the reply of OBJECT ENCODING; NULL: that depends on the elements. */
+const char *collection_encoding(const struct collection *collection);
 /* Returns the number of elements, without expired fields. */
 uint64_t collection_count(struct collection *collection);
-/* Returns whether the collection has elements, or is a string, or is a stream that was created and not cleared. */
+/* Returns whether the collection has elements, or is of another type and was created and not cleared. */
 bool collection_exists(struct collection *collection);
 /* About how many bytes its parts take, judging by its first `samples` elements, of which it reads no more than some
  * megabytes. */

@@ -295,6 +295,9 @@ void tree_finish(struct tree *tree);
 
 /* Writes the pages that have changed. */
 void tree_write(struct tree *tree);
+/* Frees memory while many items are appended to a ranked tree: writes the changed leaves before the last, and
+ * forgets them. Like tree_write(), this is only for a collection that is being saved. */
+void tree_write_leaves(struct tree *tree);
 
 /* ---- collection.c ---- */
 
@@ -314,6 +317,8 @@ struct string_head {
 };
 
 struct collection {
+    const struct value_form *form; /* types/collection/form.h */
+    void *state; /* value_form.state_size bytes */
     uint8_t type;
     bool changed;
     struct parts parts;
@@ -325,7 +330,7 @@ struct collection {
     struct item **walk_fields; /* what is left of order_fields(); NULL: the walk follows the tree */
     uint8_t *order_room; /* for order.c */
     struct stream_head stream; /* of TYPE_STREAM */
-    struct string_head string; /* of TYPE_STRING */
+    struct string_head string; /* of a type that uses paged_string.h */
 };
 
 /* Consumes the header that all large values begin with. False: it is malformed. */
@@ -346,22 +351,5 @@ void order_remove(struct collection *hash, struct bytes field);
 void order_give_up(struct collection *hash);
 /* Returns all fields, oldest first, and NULL behind them. NULL: the hash has no order, or the work has ended. */
 struct item **order_fields(struct collection *hash);
-
-/* ---- paged_string.c ---- */
-
-/* Stores the current chunk, if it has changed. */
-void paged_string_flush(struct collection *string);
-
-/* ---- stream_form.c: the stream versions of functions in collection.c ---- */
-
-enum { STREAM_STATE_MAX = 8 * VARINT_MAX };
-
-void stream_make_empty(struct collection *stream);
-/* Reads a small value, or what follows the header in a large one. False: the bytes are malformed. */
-bool stream_decode(struct collection *stream, struct bytes rest);
-/* Writes what follows the header of a large value, and returns its size. */
-size_t stream_encode_state(const struct collection *stream, uint8_t at[STREAM_STATE_MAX]);
-struct bytes stream_encode_small(const struct collection *stream);
-uint64_t stream_parts_size(struct collection *stream, uint64_t samples);
 
 #endif

@@ -2,7 +2,7 @@
 
 #include "base/check.h"
 #include "base/prefetch.h"
-#include "types/collection/internal.h"
+#include "types/collection/form.h"
 
 /* The string is cut into chunks. BY_MEMBER has an item for each chunk that is not all zeros: the member is its number
  * (3 bytes, big-endian), and the value is one of
@@ -18,21 +18,20 @@ enum {
     TRIPLE_SIZE = 3,
     SPARSE_MAX = 7 * TRIPLE_SIZE,
 };
+_Static_assert(PAGED_STRING_MAX <= (uint64_t)CHUNK_SIZE << 8 * NUMBER_SIZE, "chunks have numbers");
 
 uint64_t paged_string_size(const struct collection *string)
 {
-    ASSERT(string->type == TYPE_STRING);
+    ASSERT(!string->form->has_elements);
     return string->string.size;
 }
 
 void paged_string_extend(struct collection *string, uint64_t size)
 {
-    ASSERT(size <= STRING_SIZE_MAX);
+    ASSERT(size <= PAGED_STRING_MAX);
     if (size > paged_string_size(string)) string->string.size = size;
     string->changed = true;
-    if (string->parts.large) return;
-    string->parts.large = true;
-    string->parts.store->new_id(string->parts.store, string->parts.id);
+    if (!string->parts.large) collection_make_large(string);
 }
 
 static struct bytes member_of(uint64_t number, uint8_t room[sizeof number])
@@ -61,13 +60,16 @@ static struct item *seek(struct collection *string, uint64_t number, bool is_nea
     return found ? &tree->leaf->items[tree->leaf->index] : NULL;
 }
 
-/* Returns the bytes of a chunk, which may be in `room`. */
-static const uint8_t *load(
-    struct collection *string, uint64_t number, bool is_near, uint8_t room[CHUNK_SIZE])
+/* Returns a copy of the chunk's item, because the leaf must not keep the bytes of a part that may be rewritten. */
+static struct item find(struct collection *string, uint64_t number, bool is_near)
 {
     const struct item *found = seek(string, number, is_near);
-    /* a copy, because the leaf must not keep the bytes of a part that may be rewritten */
-    struct item item = found != NULL ? *found : (struct item){0};
+    return found != NULL ? *found : (struct item){0};
+}
+
+/* Returns the bytes of a chunk, which may be in `room`. */
+static const uint8_t *load(struct collection *string, struct item item, uint8_t room[CHUNK_SIZE])
+{
     struct bytes rest = parts_read_value(&string->parts, &item) ? item.value : bytes_of("", 0);
     if (rest.size == CHUNK_SIZE) return rest.at;
     memset(room, 0, CHUNK_SIZE);
@@ -103,7 +105,8 @@ static struct item write_dense(struct parts *parts, const struct item *old, stru
     return (struct item){.value = bytes_of(NULL, chunk.size), .value_part = part};
 }
 
-void paged_string_flush(struct collection *string)
+/* Stores the current chunk, if it has changed. */
+static void store_chunk(struct collection *string)
 {
     struct string_head *head = &string->string;
     struct tree *tree = &string->trees[BY_MEMBER];
@@ -142,10 +145,10 @@ static bool enter(struct collection *string, uint64_t number)
     struct string_head *head = &string->string;
     if (head->chunk == NULL || head->chunk_number != number) {
         bool is_near = number == head->chunk_number + 1;
-        paged_string_flush(string);
+        store_chunk(string);
         if (head->chunk == NULL) head->chunk = work_take(string->parts.work, CHUNK_SIZE);
         if (head->chunk == NULL) return false;
-        memmove(head->chunk, load(string, number, is_near, head->chunk), CHUNK_SIZE);
+        memmove(head->chunk, load(string, find(string, number, is_near), head->chunk), CHUNK_SIZE);
         head->chunk_number = number;
     }
     return string->parts.work->err == OK;
@@ -158,7 +161,7 @@ static size_t read_chunks(struct collection *string, uint64_t first, size_t coun
     const uint8_t *chunks[READ_TOGETHER];
     if (count > READ_TOGETHER) count = READ_TOGETHER;
     for (size_t i = 0; i < count; i++) {
-        chunks[i] = load(string, first + i, true, out + i * CHUNK_SIZE);
+        chunks[i] = load(string, find(string, first + i, true), out + i * CHUNK_SIZE);
         prefetch_bytes(chunks[i], CHUNK_SIZE);
     }
     for (size_t i = 0; i < count; i++)
@@ -181,6 +184,26 @@ void paged_string_read(struct collection *string, uint64_t offset, size_t size, 
         size -= share;
     }
     memset(out, 0, size);
+}
+
+void paged_string_pick(
+    struct collection *string, const uint64_t *offsets, size_t count, uint8_t *out)
+{
+    struct collection_store *store = string->parts.store;
+    struct item items[PAGED_STRING_PICK_MAX];
+    uint8_t keys[PAGED_STRING_PICK_MAX][PART_KEY_SIZE], room[CHUNK_SIZE];
+    size_t dense = 0;
+    ASSERT(count <= PAGED_STRING_PICK_MAX);
+    store_chunk(string);
+    for (size_t i = 0; i < count; i++) {
+        ASSERT(offsets[i] < paged_string_size(string));
+        items[i] = find(string, offsets[i] / CHUNK_SIZE, false);
+        if (items[i].value_part != 0)
+            (void)parts_key(&string->parts, items[i].value_part, keys[dense++]);
+    }
+    if (dense > 1 && store->prefetch != NULL) store->prefetch(store, keys[0], dense);
+    for (size_t i = 0; i < count; i++)
+        out[i] = load(string, items[i], room)[offsets[i] % CHUNK_SIZE];
 }
 
 void paged_string_write(struct collection *string, uint64_t offset, struct bytes bytes)
@@ -207,7 +230,7 @@ uint64_t paged_string_skip_hole(struct collection *string, uint64_t offset)
 {
     uint8_t number[sizeof(uint64_t)];
     uint64_t size = paged_string_size(string);
-    paged_string_flush(string);
+    store_chunk(string);
     if (offset >= size) return size;
     if (tree_seek(&string->trees[BY_MEMBER], 0, member_of(offset / CHUNK_SIZE, number)))
         return offset;
@@ -220,3 +243,42 @@ uint64_t paged_string_skip_hole(struct collection *string, uint64_t offset)
     work_fail(string->parts.work, ERR_CORRUPT);
     return size;
 }
+
+/* ---- the stored form ---- */
+
+size_t paged_string_encode(struct collection *string, uint8_t at[VARINT_MAX])
+{
+    store_chunk(string);
+    return varint_put(at, string->string.size);
+}
+
+bool paged_string_decode(struct collection *string, struct bytes *rest)
+{
+    return string->parts.large && varint_take(rest, &string->string.size) &&
+        string->string.size <= PAGED_STRING_MAX;
+}
+
+static bool decode_string(struct collection *string, struct bytes rest)
+{
+    return paged_string_decode(string, &rest) && rest.size == 0 &&
+        string->string.size <= STRING_SIZE_MAX;
+}
+
+static struct bytes encode_string(struct collection *string)
+{
+    uint8_t *at = work_take(string->parts.work, VARINT_MAX);
+    return bytes_of(at, at != NULL ? paged_string_encode(string, at) : 0);
+}
+
+static bool exists(struct collection *string)
+{
+    return string->parts.large;
+}
+
+const struct value_form string_form = {.main_tree = BY_MEMBER,
+    .ranks_members = true,
+    .encoding = "raw",
+    .decode = decode_string,
+    .encode = encode_string,
+    .exists = exists,
+    .parts_size = collection_sample_size};

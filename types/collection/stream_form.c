@@ -1,4 +1,5 @@
 #include "base/check.h"
+#include "types/collection/form.h"
 #include "types/collection/stream_internal.h"
 
 /* A stream's value:
@@ -11,14 +12,13 @@
 
 enum {
     STATE_NUMBERS = 8,
+    STREAM_STATE_MAX = STATE_NUMBERS * VARINT_MAX,
     /* A read by a group changes records in two places, and most are a few bytes. */
     GROUPS_LEAF_BYTES = LEAF_BYTES / 2,
     GROUPS_LEAVES_KEPT = 4,
     /* A number of a key that is below this is one byte. Others are that with their size added, and then big-endian. */
     KEY_LONG = 0xf7,
 };
-
-_Static_assert(STREAM_STATE_MAX == STATE_NUMBERS * VARINT_MAX, "each is a varint");
 
 bool stream_expect(struct collection *stream, bool sound)
 {
@@ -85,15 +85,16 @@ struct bytes stream_numbers_pack(
 
 /* ---- the value ---- */
 
-void stream_make_empty(struct collection *stream)
+static void init(struct collection *stream)
 {
     stream->stream = (struct stream_head){0};
     stream->trees[GROUPS].ranked = true;
+    stream->trees[GROUPS].wide = false;
     stream->trees[GROUPS].leaf_bytes = GROUPS_LEAF_BYTES;
     stream->trees[GROUPS].leaves_kept = GROUPS_LEAVES_KEPT;
 }
 
-bool stream_decode(struct collection *stream, struct bytes rest)
+static bool decode(struct collection *stream, struct bytes rest)
 {
     uint64_t numbers[STATE_NUMBERS], size;
     if (!stream_numbers_take(&rest, STATE_NUMBERS, numbers)) return false;
@@ -111,7 +112,7 @@ bool stream_decode(struct collection *stream, struct bytes rest)
         tree_decode_small(&stream->trees[GROUPS], bytes_skip(rest, size));
 }
 
-size_t stream_encode_state(const struct collection *stream, uint8_t at[STREAM_STATE_MAX])
+static size_t encode_state(const struct collection *stream, uint8_t at[STREAM_STATE_MAX])
 {
     const struct stream_state *state = &stream->stream.state;
     const uint64_t numbers[STATE_NUMBERS] = {state->first.ms, state->first.sequence, state->last.ms,
@@ -120,15 +121,18 @@ size_t stream_encode_state(const struct collection *stream, uint8_t at[STREAM_ST
     return numbers_put(at, STATE_NUMBERS, numbers);
 }
 
-struct bytes stream_encode_small(const struct collection *stream)
+static struct bytes encode(struct collection *stream)
 {
-    const struct page *entries = stream->trees[ENTRIES].root, *groups = stream->trees[GROUPS].root;
+    bool large = stream->parts.large;
+    const struct page *entries = large ? NULL : stream->trees[ENTRIES].root;
+    const struct page *groups = large ? NULL : stream->trees[GROUPS].root;
     size_t entries_size = entries == NULL ? 0 : page_size(entries);
     size_t groups_size = groups == NULL ? 0 : page_size(groups);
     uint8_t *at =
         work_take(stream->parts.work, STREAM_STATE_MAX + VARINT_MAX + entries_size + groups_size);
     if (at == NULL) return bytes_of(NULL, 0);
-    size_t size = stream_encode_state(stream, at);
+    size_t size = encode_state(stream, at);
+    if (large) return bytes_of(at, size);
     size += varint_put(at + size, entries_size);
     if (entries != NULL) page_encode(entries, at + size);
     if (groups != NULL) page_encode(groups, at + size + entries_size);
@@ -143,8 +147,7 @@ static void append(struct tree *tree, const struct item *item)
 
 static void become_large(struct collection *stream)
 {
-    stream->parts.large = true;
-    stream->parts.store->new_id(stream->parts.store, stream->parts.id);
+    collection_make_large(stream);
     for (struct tree *tree = stream->trees; tree < stream->trees + TREES; tree++) {
         const struct page *leaf = tree->root;
         *tree = (struct tree){.parts = tree->parts, .ranked = true, .leaf_bytes = tree->leaf_bytes};
@@ -174,7 +177,7 @@ static void check_form(struct collection *stream)
 
 /* ---- all records ---- */
 
-uint64_t stream_parts_size(struct collection *stream, uint64_t samples)
+static uint64_t parts_size(struct collection *stream, uint64_t samples)
 {
     enum { SAMPLES_MAX = 1 << 16 };
     uint64_t size = 0;
@@ -188,6 +191,19 @@ uint64_t stream_parts_size(struct collection *stream, uint64_t samples)
     }
     return size;
 }
+
+static bool exists(struct collection *stream)
+{
+    return stream->stream.exists;
+}
+
+const struct value_form stream_form = {.main_tree = ENTRIES,
+    .encoding = "stream",
+    .init = init,
+    .decode = decode,
+    .encode = encode,
+    .exists = exists,
+    .parts_size = parts_size};
 
 /* ---- finding records ---- */
 

@@ -1,3 +1,4 @@
+#include "base/check.h"
 #include "types/collection/internal.h"
 
 /* Stores the pages of a tree that a work has changed. */
@@ -46,4 +47,27 @@ void tree_write(struct tree *tree)
             write_branch(tree, tree->known[i].guessed, false, false);
     }
     if (tree->cut_off != NULL) write_cut_off(tree);
+}
+
+/* Goes from the back. False: it has met a leaf that is not in memory, or has not changed. */
+/* NOLINTNEXTLINE(misc-no-recursion): as deep as the tree is high */
+static bool write_leaves(struct tree *tree, struct page *page, bool last)
+{
+    for (uint32_t i = page->count; i-- > 0; last = false) {
+        struct page *child = page_has_decoded(page, i) ? page->items[i].child : NULL;
+        if (child == NULL || (child->height > 0 ? !write_leaves(tree, child, last) : !child->dirty))
+            return false;
+        if (child->height > 0 || last) continue;
+        parts_write_page(tree->parts, child);
+        page_recycle(tree->parts->work, child);
+        page->items[i].child = NULL;
+    }
+    return true;
+}
+
+void tree_write_leaves(struct tree *tree)
+{
+    ASSERT(tree->ranked && tree->deferred_count == 0);
+    tree->leaf = NULL;
+    if (tree->root != NULL && tree->root->height > 0) (void)write_leaves(tree, tree->root, true);
 }

@@ -73,6 +73,9 @@ enum rdb_target {
     RDB_FOR_REDIS_8_0
 };
 
+/* False: the target cannot load values of this type, even with its modules. */
+bool rdb_target_loads(enum rdb_target target, uint8_t type);
+
 /* The owner sets the first three fields. After a failure out->failed is set, and nothing more is written. */
 struct rdb_writer {
     struct buffer *out;

@@ -4,7 +4,7 @@
 #include "base/option.h"
 #include "base/table.h"
 #include "base/text.h"
-#include "types/rdb/rdb_internal.h"
+#include "types/rdb/codec.h"
 
 /* No length says where a value ends, so this reader walks the structure of each. It decodes only keys and strings. The
  * elements of a collection are copied as they are, into pieces that one command can load. Only a hash with a
@@ -69,7 +69,7 @@ struct file {
     uint64_t crc;
     uint16_t version;
     struct rdb_item item;
-    char unsupported[96]; /* why the item is; "": it is not */
+    char unsupported[RDB_REASON_SIZE]; /* why the item is; "": it is not */
     struct buffer key, value;
     bool copies; /* parsed bytes are appended to `value`, which is a piece */
     struct buffer context; /* what the next piece begins with */
@@ -169,10 +169,9 @@ static void skip_lengths(struct file *file, uint64_t count)
         (void)length(file);
 }
 
-/* Decodes a string into `out`, unless that is NULL. One of more than `most` bytes makes the item unsupported. */
-static void string(struct file *file, uint64_t most, struct buffer *out)
+/* Like string(), if the first byte was read already. */
+static void string_behind(struct file *file, uint64_t first, uint64_t most, struct buffer *out)
 {
-    uint64_t first = number(file, 1);
     if (out != NULL) buffer_reset(out, READ_SIZE);
     if (first >= STRING_INT8 && first <= STRING_INT32) {
         size_t size = (size_t)1 << (first - STRING_INT8);
@@ -200,6 +199,12 @@ static void string(struct file *file, uint64_t most, struct buffer *out)
     } else {
         out->failed = true;
     }
+}
+
+/* Decodes a string into `out`, unless that is NULL. One of more than `most` bytes makes the item unsupported. */
+static void string(struct file *file, uint64_t most, struct buffer *out)
+{
+    string_behind(file, number(file, 1), most, out);
 }
 
 static void element(struct file *file)
@@ -502,36 +507,131 @@ static void read_with_template(struct file *file, uint8_t code)
     file->copies = false;
 }
 
-/* ---- what only Redis has ---- */
+/* ---- values of modules: types/rdb/codec.h ---- */
 
-/* The id of a module's type has its name in nine digits of base 64. Tagged fields follow. Without a key, the first says
- * whether the record is before or after the keys. The modules of Redis Stack write such records even if they were never
- * used, with nothing but zeros: those are not rejected. */
-static void skip_module(struct file *file)
+/* Returns whether the field is an integer 0. */
+static bool skip_field(struct file *file, uint64_t tag)
 {
-    enum { END, SIGNED, UNSIGNED, FLOAT, DOUBLE, STRING };
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    char name[10] = "";
-    uint64_t id = length(file);
-    for (size_t i = 0; i + 1 < sizeof name; i++)
-        name[i] = digits[id >> (58 - 6 * i) & 63];
+    expect(file, tag <= FIELD_STRING);
+    if (tag == FIELD_SIGNED || tag == FIELD_UNSIGNED) return length(file) == 0;
+    skip(file, tag == FIELD_FLOAT ? sizeof(float) : tag == FIELD_DOUBLE ? sizeof(double) : 0);
+    if (tag == FIELD_STRING) string(file, UINT64_MAX, NULL);
+    return false;
+}
+
+/* Without a key, the first field says whether the record is before or after the keys. The modules of Redis Stack write
+ * such records even if they were never used, with nothing but zeros: those are not rejected. Nor are the records of
+ * types that we have, whose values are all in their keys. */
+static void skip_module(struct file *file, uint64_t id)
+{
+    char name[MODULE_NAME_SIZE], why[RDB_REASON_SIZE];
+    module_name(id, name);
+    bool is_ours = module_type(id, why) != TYPE_COUNT;
     bool is_empty =
         !file->item.has_key && option_word("ft_index0|scdtype00|graphdata|GearsType", name) >= 0;
-    for (uint64_t tag, index = 0; (tag = length(file)) != END; index++) {
-        expect(file, tag <= STRING);
-        bool is_integer = tag == SIGNED || tag == UNSIGNED;
-        if (!is_integer || (length(file) != 0 && index > 0)) is_empty = false;
-        skip(file, tag == FLOAT ? sizeof(float) : tag == DOUBLE ? sizeof(double) : 0);
-        if (tag == STRING) string(file, UINT64_MAX, NULL);
+    for (uint64_t tag, index = 0; (tag = length(file)) != FIELD_END; index++) {
+        if (!skip_field(file, tag) && (index > 0 || tag > FIELD_UNSIGNED)) is_empty = false;
     }
-    if (!is_empty) reject(file, "it has the module type '%s'", name);
+    if (!is_empty && !is_ours) reject(file, "%s", why);
 }
+
+/* Adds a slice to the piece, unless it has only zeros. */
+static void add_slice(struct file *file, uint64_t offset, struct bytes slice)
+{
+    if (slice.size == 0 ||
+        (slice.at[0] == 0 && memcmp(slice.at, slice.at + 1, slice.size - 1) == 0))
+        return;
+    file->copies = true;
+    (void)next(file, PIECE_UNTAGGED);
+    writer_length(&file->value, offset + 1);
+    copy_string(file, slice);
+    file->copies = false;
+}
+
+/* `window` has the last slice, which runs may refer to, and then the one that is being expanded. */
+static void expand_slices(struct file *file, uint64_t stored, uint64_t size)
+{
+    uint8_t window[2 * LZF_WINDOW + LZF_RUN_MAX];
+    uint64_t offset = 0;
+    size_t start = 0, done = 0;
+    while (stored > 0 && file->err == OK) {
+        uint8_t first = (uint8_t)number(file, 1);
+        struct bytes more = take(file, lzf_run_size(first));
+        expect(file,
+            more.size < stored && lzf_run(first, more, window, &done, sizeof window) &&
+                done - start <= size - offset);
+        stored -= 1 + more.size;
+        if (done - start < LZF_WINDOW) continue;
+        add_slice(file, offset, bytes_of(window + start, LZF_WINDOW));
+        offset += LZF_WINDOW;
+        done -= start;
+        memmove(window, window + start, done);
+        start = LZF_WINDOW;
+    }
+    expect(file, done - start == size - offset);
+    add_slice(file, offset, bytes_of(window + start, done - start));
+}
+
+/* Reads a string of any size. The fields from `start` on are not in the context yet. */
+static void read_slices(struct file *file, size_t start)
+{
+    file->copies = false;
+    uint64_t first = number(file, 1);
+    bool is_integer = first >= STRING_INT8 && first <= STRING_INT32;
+    if (is_integer) string_behind(file, first, UINT64_MAX, &file->text);
+    uint64_t stored = first == STRING_LZF ? length(file) : 0;
+    uint64_t size = is_integer ? file->text.size
+        : first == STRING_LZF  ? length(file)
+                               : length_behind(file, first);
+    writer_length(&file->value, size);
+    codec_put_bytes(&file->context, bytes_skip(content_of(&file->value), start));
+    expect(file, file->context.size < PIECE_BYTES);
+    if (is_integer) {
+        add_slice(file, 0, content_of(&file->text));
+    } else if (first == STRING_LZF) {
+        expand_slices(file, stored, size);
+    } else {
+        for (uint64_t at = 0; at < size && file->err == OK; at += LZF_WINDOW)
+            add_slice(file, at, take(file, size - at < LZF_WINDOW ? size - at : LZF_WINDOW));
+    }
+    writer_length(&file->value, 0);
+    writer_length(&file->context, 0);
+    file->copies = file->unsupported[0] == '\0';
+}
+
+static void read_module(struct file *file)
+{
+    char why[RDB_REASON_SIZE];
+    uint64_t id = length(file);
+    uint8_t type = module_type(id, why);
+    if (type == TYPE_COUNT) {
+        skip_module(file, id);
+        return;
+    }
+    begin_pieces(file, FORM_MODULE);
+    size_t start = file->value.size;
+    (void)next(file, PIECE_UNTAGGED);
+    writer_length(&file->value, id);
+    for (uint64_t tag; (tag = length(file)) != FIELD_END;) {
+        if (tag != FIELD_STRING || !file->copies) {
+            (void)skip_field(file, tag);
+        } else if (rdb_codec_of(type)->has_slices) {
+            read_slices(file, start);
+            start = file->value.size;
+        } else {
+            element(file);
+        }
+    }
+    file->copies = false;
+}
+
+/* ---- what only Redis has ---- */
 
 /* count | has a cursor | [cursor] | (index, tag, value)* */
 static void skip_array(struct file *file)
 {
     enum { INTEGER = 1, REAL = 2 };
-    reject(file, "it is an array of Redis 8");
+    reject(file, ARRAY_TEXT);
     uint64_t count = length(file);
     skip_lengths(file, length(file) != 0);
     for (uint64_t left = count; left > 0 && file->err == OK; left--) {
@@ -561,7 +661,7 @@ static void read_key(struct file *file, uint8_t code)
     if (has_template) {
         read_with_template(file, code);
     } else if (form == NULL) {
-        (code == FORM_MODULE ? skip_module : skip_array)(file);
+        (code == FORM_MODULE ? read_module : skip_array)(file);
     } else if (form->type == TYPE_STRING) {
         bool has_pages = file->input->value_max > VALUE_SIZE_MAX;
         string(file, has_pages ? STRING_SIZE_MAX : VALUE_SIZE_MAX, &file->value);
@@ -605,7 +705,7 @@ static void read_record(struct file *file, uint8_t code)
         string(file, value_max(file->input), &file->value);
         break;
     case OPCODE_MODULE:
-        skip_module(file);
+        skip_module(file, length(file));
         if (file->unsupported[0] == '\0') return;
         break;
     case OPCODE_TEMPLATE:

@@ -13,9 +13,13 @@
 
 struct rdb_form;
 
+enum { RDB_REASON_SIZE = 96 };
+
 struct rdb_payload {
     uint8_t type; /* TYPE_STRING, or that of a collection */
-    const struct rdb_form *form;
+    const struct rdb_form *form; /* NULL for the type of a module */
+    uint16_t module_version;
+    char unsupported[RDB_REASON_SIZE]; /* why rdb_open() has returned ERR_UNSUPPORTED */
     struct bytes body;
     /* Set by the caller: a stream with released entries is refused, and the iids of a stream are left out. */
     bool plain_streams;

@@ -133,6 +133,12 @@ uint64_t reader_big(struct reader *reader, size_t size);
 uint64_t reader_length(struct reader *reader);
 /* Like reader_length(), if the first byte was read already. */
 uint64_t reader_length_behind(struct reader *reader, uint64_t first);
+/* A *run* of LZF: its first byte, and as many more as this returns. It expands to at most LZF_RUN_MAX bytes, and
+ * repeats only what is among the last LZF_WINDOW. */
+enum { LZF_RUN_MAX = 264, LZF_WINDOW = 8 << 10 };
+size_t lzf_run_size(uint8_t first);
+/* Appends a run to the `*done` bytes that are at `at`. False: it is malformed, or the result would exceed `size`. */
+bool lzf_run(uint8_t first, struct bytes more, uint8_t *at, size_t *done, size_t size);
 /* True: the result is exactly `size` bytes. */
 bool lzf_expand(struct bytes compressed, uint8_t *at, size_t size);
 void reader_string(struct reader *reader, struct work *work, struct rdb_string *string_out);
@@ -198,7 +204,9 @@ struct rdb_form {
 enum { TEXT_NAN = 253, TEXT_INFINITY = 254, TEXT_MINUS_INFINITY = 255 }; /* instead of a size */
 #define REDIS_EXPIRY_MAX ((UINT64_C(1) << 48) - 1)
 
-/* NULL: there is no such form, or it is of a type that only Redis has. */
+#define ARRAY_TEXT "it is an array of Redis 8"
+
+/* NULL: there is no such form, or it is of a module, or of a type that only Redis has. */
 const struct rdb_form *rdb_form_of(uint8_t code, uint16_t version);
 
 /* A template in front of a hash is NAMES_PACKED and a listpack, or NAMES_COUNTED, a count and so many strings. The
@@ -216,6 +224,14 @@ static inline bool form_is_counted(const struct rdb_form *form)
     return form->packing == PACKED_NOT || form->code == FORM_LIST_ZIPLISTS ||
         form->code == FORM_LIST_LISTPACKS;
 }
+
+/* ---- the functions of codecs (types/rdb/codec.h) for strings, and for types with elements ---- */
+
+uint16_t rdb_write_paged_string(struct rdb_writer *writer, struct collection *string);
+enum err rdb_read_elements(
+    struct work *work, const struct rdb_payload *payload, struct collection *collection) MUST_CHECK;
+uint16_t rdb_write_elements(struct rdb_writer *writer, struct collection *collection);
+uint32_t rdb_hash_features(struct collection *hash);
 
 /* ---- streams (types/rdb/stream_read.c, stream_write.c): as rdb_read_collection() and rdb_write_collection() ---- */
 

@@ -1,7 +1,8 @@
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 
-#include "types/rdb/rdb_internal.h"
+#include "types/rdb/codec.h"
 
 /* A collection is a count and so many elements, or one string into which they are packed, or for a list a count and so
  * many of such strings, its *nodes*. Counts only end loops: nothing is set aside for them. */
@@ -37,8 +38,6 @@ static const struct rdb_form forms[] = {
     {FORM_STREAM_IDEMPOTENT, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
     {FORM_STREAM_GIVEN_BACK, TYPE_STREAM, PACKED_LISTPACK, NUMBER_NONE},
 };
-
-static const uint8_t foreign_forms[] = {FORM_MODULE_OPAQUE, FORM_MODULE, FORM_ARRAY};
 
 enum { NODE_PLAIN = 1, NODE_PACKED = 2 };
 
@@ -94,11 +93,26 @@ const struct rdb_form *rdb_form_of(uint8_t code, uint16_t version)
     return NULL;
 }
 
+/* `bytes` follow FORM_MODULE. */
+static enum err open_module(struct bytes bytes, bool is_piece, struct rdb_payload *payload_out)
+{
+    struct reader reader = {.rest = bytes};
+    uint64_t id = reader_length(&reader);
+    TRY(reader.err);
+    *payload_out = (struct rdb_payload){.module_version = id % (1 << MODULE_VERSION_BITS),
+        .body = reader.rest,
+        .is_piece = is_piece};
+    payload_out->type = module_type(id, payload_out->unsupported);
+    return payload_out->type != TYPE_COUNT ? OK : ERR_UNSUPPORTED;
+}
+
 enum err rdb_open_piece(struct bytes bytes, struct rdb_payload *payload_out)
 {
     struct codec_reader in = {.rest = bytes};
     uint8_t code = codec_get_u8(&in);
     const struct rdb_form *form = rdb_form_of(code, codec_get_u16(&in));
+    if (!in.failed && code == FORM_MODULE)
+        return open_module(in.rest, true, payload_out) == OK ? OK : ERR_CORRUPT;
     if (in.failed || form == NULL || form->type == TYPE_STRING) return ERR_CORRUPT;
     *payload_out =
         (struct rdb_payload){.type = form->type, .form = form, .body = in.rest, .is_piece = true};
@@ -117,8 +131,12 @@ enum err rdb_open(struct bytes bytes, struct rdb_payload *payload_out)
             .type = form->type, .form = form, .body = bytes_of(bytes.at + 1, size - 1)};
         return OK;
     }
-    bool foreign = memchr(foreign_forms, bytes.at[0], sizeof foreign_forms) != NULL;
-    return foreign ? ERR_UNSUPPORTED : ERR_CORRUPT;
+    if (bytes.at[0] == FORM_MODULE)
+        return open_module(bytes_of(bytes.at + 1, size - 1), false, payload_out);
+    if (bytes.at[0] != FORM_MODULE_OPAQUE && bytes.at[0] != FORM_ARRAY) return ERR_CORRUPT;
+    (void)snprintf(payload_out->unsupported, sizeof payload_out->unsupported, "%s",
+        bytes.at[0] == FORM_ARRAY ? ARRAY_TEXT : "it is of a module of Redis 4.0 RC");
+    return ERR_UNSUPPORTED;
 }
 
 enum err rdb_read_string(
@@ -272,11 +290,10 @@ static void read_with_template(struct reading *reading)
             reading->count > 0);
 }
 
-enum err rdb_read_collection(
+enum err rdb_read_elements(
     struct work *work, const struct rdb_payload *payload, struct collection *collection)
 {
     const struct rdb_form *form = payload->form;
-    if (form->type == TYPE_STREAM) return rdb_read_stream(work, payload, collection);
     struct reading reading = {
         .reader.rest = payload->body, .work = work, .form = form, .collection = collection};
     struct reader *reader = &reading.reader;

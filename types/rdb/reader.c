@@ -34,30 +34,41 @@ uint64_t reader_length(struct reader *reader)
 }
 
 /* Lehmann's LZF: bytes as they are, and repetitions of what was before, lllddddd [llllllll] dddddddd. */
+size_t lzf_run_size(uint8_t first)
+{
+    return first < LZF_LITERALS ? first + 1u : first >> 5 == LZF_LONG ? 2 : 1;
+}
+
+bool lzf_run(uint8_t first, struct bytes more, uint8_t *at, size_t *done, size_t size)
+{
+    if (more.size != lzf_run_size(first)) return false;
+    if (first < LZF_LITERALS) {
+        if (more.size > size - *done) return false;
+        memcpy(at + *done, more.at, more.size);
+        *done += more.size;
+        return true;
+    }
+    size_t count = 2u + (first >> 5) + (first >> 5 == LZF_LONG ? more.at[0] : 0);
+    size_t distance = ((first & 31u) << 8 | more.at[more.size - 1]) + 1;
+    if (distance > *done || count > size - *done) return false;
+    /* a repetition may overlap itself; each copy doubles what the next can take */
+    for (size_t part; count > 0; count -= part, *done += part, distance += part) {
+        part = count < distance ? count : distance;
+        memcpy(at + *done, at + *done - distance, part);
+    }
+    return true;
+}
+
 bool lzf_expand(struct bytes compressed, uint8_t *at, size_t size)
 {
     struct reader reader = {.rest = compressed};
     size_t done = 0;
     for (size_t runs = 0; reader.rest.size > 0; progress_count(runs++)) {
-        size_t first = reader_unsigned(&reader, 1);
-        if (first < LZF_LITERALS) {
-            struct bytes literals = reader_bytes(&reader, first + 1);
-            if (literals.size > size - done) return false;
-            memcpy(at + done, literals.at, literals.size);
-            done += literals.size;
-            continue;
-        }
-        size_t count =
-            2 + (first >> 5) + (first >> 5 == LZF_LONG ? reader_unsigned(&reader, 1) : 0);
-        size_t distance = ((first & 31) << 8 | reader_unsigned(&reader, 1)) + 1;
-        if (distance > done || count > size - done) return false;
-        /* a repetition may overlap itself; each copy doubles what the next can take */
-        for (size_t part; count > 0; count -= part, done += part, distance += part) {
-            part = count < distance ? count : distance;
-            memcpy(at + done, at + done - distance, part);
-        }
+        uint8_t first = (uint8_t)reader_unsigned(&reader, 1);
+        if (!lzf_run(first, reader_bytes(&reader, lzf_run_size(first)), at, &done, size))
+            return false;
     }
-    return reader.err == OK && done == size;
+    return done == size;
 }
 
 static struct bytes read_compressed(struct reader *reader, struct work *work)

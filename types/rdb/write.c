@@ -1,5 +1,5 @@
 #include "types/collection/paged_string.h"
-#include "types/rdb/rdb_internal.h"
+#include "types/rdb/codec.h"
 
 /* Only the plain forms are written, and nothing is compressed: whoever reads them packs what is small as it likes. */
 
@@ -38,8 +38,7 @@ static uint64_t redis_time(int64_t expires_ms)
     return (uint64_t)expires_ms < REDIS_EXPIRY_MAX ? (uint64_t)expires_ms : REDIS_EXPIRY_MAX;
 }
 
-/* Returns the version that a DUMP payload needs. */
-static uint16_t write_collection(struct rdb_writer *writer, struct collection *collection)
+uint16_t rdb_write_elements(struct rdb_writer *writer, struct collection *collection)
 {
     static const uint8_t plain_forms[TYPE_COUNT] = {[TYPE_LIST] = FORM_LIST,
         [TYPE_SET] = FORM_SET,
@@ -47,7 +46,7 @@ static uint16_t write_collection(struct rdb_writer *writer, struct collection *c
         [TYPE_ZSET] = FORM_ZSET};
     struct buffer *out = writer->out;
     uint8_t type = collection_type(collection), form = plain_forms[type];
-    if (type == TYPE_STREAM) return rdb_write_stream(writer, collection);
+    ASSERT(form != FORM_STRING);
     if (writer->version >= VERSION_FIELD_EXPIRY && has_expiring_fields(collection))
         form = writer->version == VERSION_VALKEY ? FORM_VALKEY_EXPIRING : FORM_EXPIRING;
     struct element element;
@@ -71,18 +70,17 @@ static uint16_t write_collection(struct rdb_writer *writer, struct collection *c
 bool rdb_write_collection(struct buffer *out, struct collection *collection, uint64_t size_max)
 {
     struct rdb_writer writer = {.out = out, .size_max = size_max, .version = VERSION_VALKEY};
-    uint16_t version = write_collection(&writer, collection);
-    if (out->size + FOOTER_SIZE > size_max) return false;
+    uint16_t version = rdb_codec_of(collection_type(collection))->write(&writer, collection);
+    if (out->size + FOOTER_SIZE > writer.size_max) return false;
     writer_footer(out, version);
     return true;
 }
 
 /* ---- files ---- */
 
-uint32_t rdb_features(struct collection *collection)
+uint32_t rdb_hash_features(struct collection *hash)
 {
-    if (collection_type(collection) == TYPE_STREAM) return rdb_stream_features(collection);
-    return has_expiring_fields(collection) ? RDB_FIELD_EXPIRY : 0;
+    return has_expiring_fields(hash) ? RDB_FIELD_EXPIRY : 0;
 }
 
 uint32_t rdb_file_begin(struct rdb_writer *writer, enum rdb_target target, uint32_t features)
@@ -132,7 +130,7 @@ void rdb_file_string(struct rdb_writer *writer, struct bytes string)
     writer_long_string(writer, string);
 }
 
-static void write_paged_string(struct rdb_writer *writer, struct collection *string)
+uint16_t rdb_write_paged_string(struct rdb_writer *writer, struct collection *string)
 {
     uint64_t size = paged_string_size(string);
     writer_begin_value(writer, FORM_STRING);
@@ -140,19 +138,16 @@ static void write_paged_string(struct rdb_writer *writer, struct collection *str
     for (uint64_t offset = 0; offset < size && writer_goes_on(writer); offset += WRITER_CHUNK) {
         size_t piece = size - offset < WRITER_CHUNK ? size - offset : WRITER_CHUNK;
         uint8_t *at = buffer_reserve(writer->out, piece);
-        if (at == NULL) return;
+        if (at == NULL) break;
         paged_string_read(string, offset, piece, at);
         buffer_wrote(writer->out, piece);
     }
+    return VERSION_COMMON;
 }
 
 void rdb_file_collection(struct rdb_writer *writer, struct collection *collection)
 {
-    if (collection_type(collection) == TYPE_STRING) {
-        write_paged_string(writer, collection);
-    } else {
-        (void)write_collection(writer, collection);
-    }
+    (void)rdb_codec_of(collection_type(collection))->write(writer, collection);
 }
 
 void rdb_file_set(struct rdb_writer *writer, struct bytes members,

@@ -3,6 +3,7 @@
 
 #include "base/array.h"
 #include "base/buffer.h"
+#include "base/registry.h"
 
 /* Users and what they may do, in the rules of Redis 7 (docs/USERS.md). Pure; for one thread.
  *
@@ -12,6 +13,8 @@
  *
  * Permissions are in selectors: the first holds the rules outside parentheses. A request is allowed if ONE selector
  * allows all of it: the command, the bucket, each key and each channel. */
+
+#define ACL_ONE_MORE(...) +1 /* NOLINT(bugprone-macro-parentheses): a term of a sum */
 
 enum {
     ACL_COMMANDS_MAX = 512, /* rows of a table */
@@ -23,7 +26,7 @@ enum {
     ACL_LIST_MAX = 1024, /* in a selector: patterns of one kind; rules about commands */
     ACL_DIGEST_SIZE = 32,
     ACL_ERROR_SIZE = 384,
-    ACL_CATEGORIES = 21,
+    ACL_CATEGORIES = 21 REGISTRY_VALUE_TYPES(REGISTRY_NOTHING, ACL_ONE_MORE),
 };
 
 /* The commands that rules can name. A command is identified by its index (*place*) here. */

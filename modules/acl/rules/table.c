@@ -3,9 +3,12 @@
 #include "base/check.h"
 #include "base/text.h"
 
+#define MODULE_CATEGORY(constant, number, stem, ...) #stem,
+
 static const char *const names[ACL_CATEGORIES] = {"keyspace", "read", "write", "set", "sortedset",
     "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream", "pubsub", "admin", "fast",
-    "slow", "blocking", "dangerous", "connection", "transaction", "scripting"};
+    "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
+    REGISTRY_VALUE_TYPES(REGISTRY_NOTHING, MODULE_CATEGORY)};
 
 const char *acl_category_name(uint32_t category)
 {

@@ -68,7 +68,11 @@ static void push_reply(lua_State *lua, struct meter *meter, struct bytes *rest)
         }
         break;
     case ANSWER_INTEGER:
-        lua_pushnumber(lua, (double)piece.number);
+        if (*mark == '#') {
+            lua_pushboolean(lua, piece.number != 0);
+        } else {
+            lua_pushnumber(lua, (double)piece.number);
+        }
         break;
     case ANSWER_BYTES:
         (*mark == '=' ? push_verbatim : push_bytes)(lua, piece.text);
