@@ -20,6 +20,10 @@ def sealed(body: bytes, version: int = 9) -> bytes:
 
 
 def length(number: int) -> bytes:
+    if 64 <= number < 1 << 14:
+        return struct.pack(">H", 0x4000 | number)
+    if number >= 1 << 32:
+        return b"\x81" + struct.pack(">Q", number)
     return bytes([number]) if number < 64 else b"\x80" + struct.pack(">I", number)
 
 
@@ -37,3 +41,18 @@ def repeated(size: int) -> bytes:
 def listpack(*entries: bytes, count: int | None = None) -> bytes:
     body = b"".join(entry + bytes([len(entry)]) for entry in entries)
     return string(struct.pack("<IH", len(body) + 7, count or len(entries)) + body + b"\xff")
+
+
+def dump(*records: bytes, version: int = 15) -> bytes:
+    return b"REDIS%04d" % version + b"".join(records) + b"\xff" + bytes(8)
+
+
+def key(name: str, kind: int, value: bytes) -> bytes:
+    return bytes([kind]) + string(name.encode()) + value
+
+
+def module_id(name: str, version: int) -> bytes:
+    number = 0
+    for letter in name:
+        number = number * 64 + "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".index(letter)
+    return b"\x81" + (number * 1024 + version).to_bytes(8, "big")

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "tests/fuzz/work_store.h"
 #include "types/collection/stream.h"
 #include "types/rdb/rdb.h"
 
@@ -10,13 +11,6 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { WRITTEN_MAX = 1 << 20 };
-
-/* Nothing is saved, so no part is ever read or written. */
-static void new_id(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE])
-{
-    (void)store;
-    memset(id_out, 0, VALUE_ID_SIZE);
-}
 
 /* A stream removes expired iids only when it adds another one, so the next read may drop them. */
 static bool has_expired_iids(struct collection *stream)
@@ -34,15 +28,13 @@ struct rewritten {
 
 static bool rewrite_in(struct work *work, const struct rdb_payload *payload, struct rewritten *out)
 {
-    struct collection_store store = {.new_id = new_id};
     struct bytes string;
     if (payload->type == TYPE_STRING) {
         if (rdb_read_string(work, payload, &string) != OK) return false;
         rdb_write_string(&out->payload, string);
         return true;
     }
-    struct collection *collection =
-        collection_open(work, &store, &(struct value){.flags = payload->type});
+    struct collection *collection = work_store_open(work, payload->type);
     if (rdb_read_collection(work, payload, collection) != OK || !collection_exists(collection))
         return false;
     out->may_shrink = payload->type == TYPE_STREAM && has_expired_iids(collection);

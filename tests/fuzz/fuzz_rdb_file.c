@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "cli/migration/load.h"
 #include "commands/families.h"
+#include "tests/fuzz/work_store.h"
 
 /* Any bytes as an RDB file, as an append-only file, and as a piece of MIGRATION PIECE. What the readers find must not
  * depend on how the bytes arrive, and no piece may leave a broken collection. */
@@ -28,23 +29,14 @@ static enum err read_some(void *ctx, void *at, size_t capacity, size_t *size_out
     return OK;
 }
 
-/* Nothing is saved, so no page is ever read or written. */
-static void new_id(struct collection_store *store, uint8_t id_out[VALUE_ID_SIZE])
-{
-    (void)store;
-    memset(id_out, 0, VALUE_ID_SIZE);
-}
-
 static bool load_piece(struct run *run, struct bytes piece, bool is_first)
 {
-    static struct collection_store store = {.new_id = new_id};
     struct rdb_payload payload;
     if (rdb_open_piece(piece, &payload) != OK) return false;
     if (is_first) {
         if (run->work != NULL) work_end(run->work, &run->spare);
         run->work = work_begin(0, &run->spare);
-        run->collection =
-            collection_open(run->work, &store, &(struct value){.flags = payload.type});
+        run->collection = work_store_open(run->work, payload.type);
     }
     bool loaded = rdb_read_collection(run->work, &payload, run->collection) == OK;
     struct buffer out = {0};

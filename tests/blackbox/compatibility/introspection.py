@@ -92,7 +92,7 @@ def test_one_node():
         check(client.cmd("ACL", "CAT", "nosuch") == RespError("ERR Unknown category 'nosuch'"))
         used = {word[1:].encode() for command in client.cmd("COMMAND") for word in command[6]}
         check(used <= set(client.cmd("ACL", "CAT")), "every category of a command is listed", used)
-        check(client.cmd("WAITAOF", 1, 0, 0) == [1, 0] and client.cmd("MODULE", "LIST") == [] and b"Redis ver." in client.cmd("LOLWUT"))
+        check(client.cmd("WAITAOF", 1, 0, 0) == [1, 0] and b"Redis ver." in client.cmd("LOLWUT"))
         check(b"rdb_last_save_time:%d" % client.cmd("LASTSAVE") in client.cmd("INFO", "persistence"))
         check(client.cmd("CLIENT", "SETNAME", "n" * 255) == "OK" and "255 bytes" in str(client.cmd("CLIENT", "SETNAME", "n" * 256)))
         client.must("HELLO", 3)

@@ -273,7 +273,7 @@ def test_what_is_no_payload_changes_nothing():
         unknown = [sealed(b"\0\1a", version) for version in (0, 16, 79, 81)]
         for payload in [b"", good[:-1], good[:2] + b"b" + good[3:], good[:-8] + bytes(8), *unknown]:
             check(restore(payload) == WRONG, payload)
-        check("only strings, lists" in str(restore(sealed(b"\7\0"))), "a module's")
+        check("the module type 'AAAAAAAAA'" in str(restore(sealed(b"\7\0"))), "a module's")
         client.must("RESTORE", "whole", 0, sealed(stream()))
         check(client.must("XPENDING", "whole", "g") == [1, b"1-0", b"1-0", [[b"0", b"1"]]] and client.must("DEL", "whole"))
         check(all(restore(sealed(stream()[:size])) == BAD for size in range(len(stream()))), "a stream that is cut off")

@@ -59,6 +59,8 @@ def test_pages_of_keys_and_values_of_any_kind():
             ("SET", "turned\u202e/ +%", "x"), ("SET", "large", "é" * (4 << 20)), ("SET", "w" * 4000, "x"),
             ("SET", "gone", 1), ("SET", "gone2", 2), ("HSET", "hash", MARKUP, b"\xff", "error", "none"),
             ("RPUSH", "list", *many), ("SADD", "set", *many), ("ZADD", "zset", 1.5, "a", "inf", "b"),
+            ("JSON.SET", "document", "$", '{"z":18446744073709551615,"1":["<b>é"]}'), ("BF.MADD", "filter", "a", "b"),
+            ("JSON.SET", "document:large", "$", '"%s"' % ("x" * (2 << 20))),
             ("XADD", "stream", "1-1", "f", "v"), ("BUCKET", "CREATE", "tags", "MODE", "gossip"),
             ("SELECT", "tags"), ("SADD", "s", "m"), ("SELECT", 0)])
         check(not [reply for reply in replies if isinstance(reply, Exception)], replies)
@@ -81,6 +83,8 @@ def test_pages_of_keys_and_values_of_any_kind():
                 ("hash", "0", "hash", "2 fields", [MARKUP + "\t\\xff", "error\tnone"]),
                 ("list", "0", "list", "250 elements", ["99\t099", "first 100"]),
                 ("set", "0", "set", "250 members", ["Only the first"]), ("zset", "0", "zset", "2 members", ["a\t1.5", "b\tinf"]),
+                ("document", "0", "ReJSON-RL", "40 B", ['{\n  "z": 18446744073709551615,\n  "1": [\n    "<b>é"']),
+                ("document:large", "0", "ReJSON-RL", "2.0 MiB", ["too large"]), ("filter", "0", "MBbloom--", "2 items", ["Capacity\t100"]),
                 ("stream", "0", "stream", "1 message", ["1-1\tf = v"]), ("s", "tags", "set", "1 member", ["\nm\n"])):
             facts, text = value_of(browser, key, bucket)
             check((facts.get("Type"), facts.get("Size")) == (kind, size) and all(part in text for part in parts), key, facts, text[:600])

@@ -102,9 +102,9 @@ def test_recorded_streams() -> None:
                 duramen(node, "follow", "--cancel")
                 follower.ends(0, "stopped")
             check(snapshot(node.client())["keys"] == [])
-        unknown = encode(["SET", "before", 1]) + encode(["BF.ADD", "filter", 1]) + encode(["SET", "after", 1])
+        unknown = encode(["SET", "before", 1]) + encode(["CF.ADD", "filter", 1]) + encode(["SET", "after", 1])
         with recorded(read(GOLDEN[0] + "/changes.psync") + unknown, []) as url:
-            duramen(node, "follow", url, code=1, says="'BF.ADD'")
+            duramen(node, "follow", url, code=1, says="'CF.ADD'")
         duramen(node, "follow", "--promote", code=1, says="--force")
         duramen(node, "follow", "--promote", "--force")
         check(node.client().pipeline([("INCR", "before"), ("GET", "after")]) == [2, None])

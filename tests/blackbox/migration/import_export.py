@@ -53,7 +53,7 @@ def test_a_bad_file_changes_nothing() -> None:
              (b"\x1f\x8b compressed", 1, "neither"), (b"REDIS0009\x00\x01k" + huge, 3, "cut off"),
              (b"REDIS0009\x02\x01k" + huge + b"\x01a", 3, "cut off"), (b"REDIS0009\x63", 3, "malformed"),
              (read(GOLDEN[0] + "/foreign.rdb"), 1, "--skip-unsupported"), (commands + b"junk\r\n" + commands, 3, "no valid command"),
-             (commands + encode(["JSON.SET", "b", "$", 1]), 1, "JSON.SET"), (commands + encode(["INCR", "a"]), 1, "INCR a"),
+             (commands + encode(["TS.ADD", "b", "*", 1]), 1, "TS.ADD"), (commands + encode(["INCR", "a"]), 1, "INCR a"),
              (commands + encode(["APPEND", "a", bytes(17 << 20)]), 1, "APPEND")]
     with Node(args=[*SMALL, "--client-memory", "24MiB"]) as node:
         client = node.client()

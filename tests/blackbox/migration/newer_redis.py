@@ -6,7 +6,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Client, Node, RespError, check, encode, labels, main, temp_folder  # noqa: E402
-from rdb_bytes import length, listpack, repeated, sealed, string  # noqa: E402
+from rdb_bytes import dump, key, length, listpack, module_id, repeated, sealed, string  # noqa: E402
 from redis_peers import SMALL, duramen, empty, pairs, written  # noqa: E402
 
 NAMES = {"packed": b"\0" + listpack(b"\7", b"\x83age", b"\x84name"), "counted": b"\1\3\xc0\7\3age\4name"}
@@ -20,14 +20,6 @@ DAMAGED = {"too few values": (29, NAMES["packed"] + listpack(b"\5", b"\1", b"\2"
            "no names": (31, b"\1\0"), "no packed names": (29, b"\0" + listpack() + listpack(b"\5")),
            "another format": (31, b"\2" + NAMES["counted"][1:] + STRINGS),
            "a wrong count of names": (31, b"\0" + listpack(b"\7", count=2) + b"\1v")}
-
-
-def dump(*records: bytes, version: int = 15) -> bytes:
-    return b"REDIS%04d" % version + b"".join(records) + b"\xff" + bytes(8)
-
-
-def key(name: str, kind: int, value: bytes) -> bytes:
-    return bytes([kind]) + string(name.encode()) + value
 
 
 def fields(client: Client, name: str) -> dict[bytes, bytes]:
@@ -119,10 +111,7 @@ def test_lmovem() -> None:
 
 
 def module(name: str, values: bytes) -> bytes:
-    number = 0
-    for letter in name:
-        number = number * 64 + "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".index(letter)
-    return b"\x81" + (number * 1024 + 1).to_bytes(8, "big") + values + b"\0"
+    return module_id(name, 1) + values + b"\0"
 
 
 def test_unused_modules_of_redis_stack() -> None:

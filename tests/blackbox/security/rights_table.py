@@ -38,6 +38,12 @@ xlen E|xrange R - +|xrevrange R + -|xgroup create W g 0|xgroup createconsumer W 
 xgroup setid W g 0|xinfo consumers R g|xinfo groups R|xinfo stream R|xack W g 1-1|xautoclaim RW g c 0 0|xclaim RW g c 0 1-1
 xpending R g|xread count 1 streams R R 0 0|xreadgroup group streams c streams RW RW > >|xackdel W g ids 1 1-1|xadd W * f v
 xdel W 1-1|xdelex W ids 1 1-1|xsetid W 1-1|xtrim W maxlen 1|xnack W g fail ids 1 1-1|xcfgset W idmp-maxsize 1
+bf.add W v|bf.madd W v|bf.insert W items v|bf.reserve W 0.1 9|bf.loadchunk W 1 v|bf.exists R v|bf.mexists R v|bf.card R|bf.info R
+bf.debug R|bf.scandump R 0
+json.arrappend RW $ 1|json.arrindex R $ 1|json.arrinsert RW $ 0 1|json.arrlen R|json.arrpop RW|json.arrtrim RW $ 0 1|json.clear RW
+json.debug memory R|json.del RW|json.forget RW|json.get R|json.merge RW $ 1|json.mget R R $|json.mset RW $ 1 RW $ 1|json.numincrby RW $ 1
+json.nummultby RW $ 1|json.numpowby RW $ 1|json.objkeys R|json.objlen R|json.resp R|json.set RW $ 1|json.strappend RW 1|json.strlen R
+json.toggle RW $|json.type R
 eval return(1) 2 RW RW|eval_ro return(1) 2 R R|evalsha x 1 RW|evalsha_ro x 1 R|fcall x 1 RW|fcall_ro x 1 R
 job run x keys 2 RW RW|job submit x keys 2 RW RW|job read x keys 2 R R
 own W|own.check E 1|own.info E|own.release W|own.renew W 1|fence 1 set W v|fence 1 get R|duramen.once x 1 getdel RW
@@ -65,6 +71,7 @@ command: count docs getkeys getkeysandflags help info list
 config: get help resetstat rewrite set
 function: delete dump flush help kill list load restore stats
 job: cancel define drop help list names result show wait
+json.debug: help
 latency: doctor graph help histogram history latest reset
 memory: doctor help malloc-stats purge stats
 migration: help

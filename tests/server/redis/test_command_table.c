@@ -34,10 +34,11 @@ Test(command_table, every_family_is_in_the_table)
     (void)command_table(&count);
     const struct command *const families[] = {commands_string, commands_key, commands_keyspace,
         commands_expire, commands_transaction, commands_once, commands_own, commands_bucket,
-        commands_bitmap, commands_hyperloglog, commands_lcs, commands_dump, commands_hash,
+        commands_bitmap, commands_bloom, commands_hyperloglog, commands_lcs, commands_dump, commands_hash,
         commands_field_expiry, commands_collection_scan, commands_list, commands_set, commands_zset,
         commands_zset_range, commands_zset_combine, commands_stream, commands_stream_write,
         commands_stream_read, commands_stream_group, commands_stream_pending, commands_stream_info,
+        commands_json_read, commands_json_write,
         commands_geo, commands_pubsub, commands_sort, commands_job, commands_script,
         commands_function, commands_versioned, commands_connection, commands_server,
         commands_describe, commands_cluster, commands_sentinel, commands_monitor, commands_latency,
