@@ -137,6 +137,8 @@ def running(server: Server) -> Iterator[None]:
 def start(lab: Any, name: str) -> Server:
     if name == "valkey":
         server = Server(*lab.start_redis(name, "--appendonly", "yes", "--appendfsync", "always", program=lab.options.valkey))
+    elif name == "kvrocks":
+        server = Server(*lab.start_kvrocks(name))
     else:
         server = Server(*lab.start_duramen(name)[:3])
     server.process.send_signal(signal.SIGSTOP)

@@ -16,7 +16,7 @@ import subprocess
 import threading
 import time
 
-from bench.peers import backlog, bitmap, chart, continuous, large, migration, one_core, threads
+from bench.peers import backlog, bitmap, chart, continuous, documents, large, migration, one_core, threads
 from bench.runner.client import ask
 from bench.runner.lab import ROOT, Failure, Skip, anonymous_bytes, backup, describe_machine, folder_bytes, free_port, wait_until_calm
 from bench.runner.main import Suite
@@ -587,6 +587,7 @@ ROWS = {
     "import": import_rows,
     "follow": follow_rows,
     "overwrite": overwrite_rows,
+    **documents.ROWS,
     **COLLECTION_ROWS,
     **CORE_ROWS,
 }

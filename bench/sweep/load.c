@@ -19,7 +19,7 @@
  * Each client sends a pipeline of operations, and waits for all their replies. What an operation sends depends only on
  * its number and its client. Prints counts as JSON. An error reply ends it. */
 
-enum { CLIENTS_MAX = 16, PIPELINE_MAX = 1024, READ_SIZE = 1 << 18, PATIENCE_MS = 600000 };
+enum { CLIENTS_MAX = 50, PIPELINE_MAX = 1024, READ_SIZE = 1 << 18, PATIENCE_MS = 600000 };
 
 struct plan {
     uint64_t port, clients, pipeline;

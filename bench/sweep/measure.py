@@ -16,7 +16,7 @@ from bench.runner.client import Client, ask
 from bench.runner.lab import Failure
 from bench.sweep import stages
 from bench.sweep.load import PIPELINE, Load
-from bench.sweep.rows import AGAINST_REDIS, BACKGROUND, PEER_OPERATIONS, SCRIPTS, SETTINGS, Data
+from bench.sweep.rows import AGAINST_KVROCKS, AGAINST_REDIS, BACKGROUND, PEER_OPERATIONS, SCRIPTS, SETTINGS, Data
 
 CLIENTS = 16
 RUN_NUMBERS = 10**9  # a run's operations have higher numbers than those of earlier runs, and than any score that was loaded
@@ -33,7 +33,7 @@ class Cost:
 
 
 def peer_of(row: str) -> str:
-    return "redis" if row in AGAINST_REDIS else "valkey"
+    return "redis" if row in AGAINST_REDIS else "kvrocks" if row in AGAINST_KVROCKS else "valkey"
 
 
 def fill(load: Load, address: str, data: Data, size: int, rows: Sequence[str]) -> None:
@@ -58,9 +58,9 @@ def metrics(server: Server) -> dict[str, float]:
 
 
 def progress(server: Server) -> tuple[float, float]:
-    """The bytes that it has logged, and the checkpoints that have ended; one that runs counts half."""
+    """The bytes that it has logged, and the checkpoints that have ended; one that runs counts half. Kvrocks tells neither."""
     if not server.http:
-        return float(re.findall(rb"aof_current_size:(\d+)", ask(server.address, "INFO", "persistence"))[0]), 0
+        return sum(map(float, re.findall(rb"aof_current_size:(\d+)", ask(server.address, "INFO", "persistence")))), 0
     now = metrics(server)
     return now["log_payload_bytes_total"], now["checkpoints_total"] + now["checkpoint_running"] / 2
 
@@ -85,6 +85,8 @@ class Round:
     def start(self, name: str) -> Server:
         if name == "duramen":
             server = Server(*self.lab.start_duramen(name, "--scrub", "no", "--io-threads", "0")[:3])
+        elif name == "kvrocks":
+            server = Server(*self.lab.start_kvrocks(name))
         else:
             server = Server(*self.lab.start_redis(name, "--appendonly", "yes", "--appendfsync", "always",
                                                   program=getattr(self.lab.options, name)))
@@ -110,7 +112,8 @@ class Round:
         fill(self.load, server.address, self.data, self.size, [row for row in rows if name in ("duramen", peer_of(row))])
         if name == "duramen":
             server = self.restart_node()
-        prepare(server.address, self.data)
+        if name != "kvrocks":
+            prepare(server.address, self.data)
         wait_until_idle(server)
 
     @contextlib.contextmanager

@@ -20,6 +20,7 @@ from collections.abc import Mapping, Sequence
 
 # Commands of which COMMAND says that they use keys, and that have no row. A name covers its subcommands.
 EXEMPT = {
+    **dict.fromkeys(("bf.debug", "bf.loadchunk", "bf.scandump"), "no packaged server has them"),
     "bucket|drop": "Valkey has no buckets; the keys are removed as by FLUSHDB",
     "duramen.once": "Valkey has nothing like it; it wraps a command that has a row",
     "duramen.page": "Valkey has nothing like it; it walks the keys as SCAN does",
@@ -33,7 +34,10 @@ AGAINST_REDIS = {"delex", "digest", "increx", "xackdel", "xcfgset", "xdelex", "x
 # Rows that store a whole value of the row's size, which no client sends. Their names may also end in "store".
 STORE_WHOLE = {"bitop", "copy", "copy-hash", "move", "pfmerge", "rename", "renamenx", "sort"}
 WALKS = {"scan", "scan-type", "keys"}  # larger values come with fewer keys, so the growth of these rows is that for one key
-PEER_OPERATIONS = {"lmovem": "LMOVE {key} {key} LEFT RIGHT ; LMOVE {key} {key} LEFT RIGHT"}  # the same work; no peer has the command
+PEER_OPERATIONS = {  # the same work; no peer has the command
+    "lmovem": "LMOVE {key} {key} LEFT RIGHT ; LMOVE {key} {key} LEFT RIGHT",
+    "json.numpowby": "JSON.SET {key} $.count <any:1000> ; JSON.NUMMULTBY {key} $.count 2",
+}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -411,8 +415,57 @@ PENDING = Data("pending", STREAMS.keys, [
     "xgroup-delconsumer": "XCLAIM {key} workers <op> 0 1-{i} FORCE JUSTID ; XGROUP DELCONSUMER {key} workers <op> ; " + CLAIM,
 })
 
+ITEM = '{{"id":<turn:{size}>,"name":"<text:10>"}}'
+ADD_ITEM = " ; JSON.ARRAPPEND {key} $.items " + ITEM
+DOCUMENTS = Data("documents", COLLECTIONS, [
+    ('JSON.SET {next} $ {{"name":"<text:20>","count":1,"active":true,"owner":{{"id":1,"name":"<text:10>"}},"items":[]}}', 0),
+    (f"JSON.ARRAPPEND {{next}} $.items [100 {ITEM}]", 100)
+], reads={
+    "json.get": "JSON.GET {key} $",
+    "json.get-item": "JSON.GET {key} $.items[{i}]",
+    "json.get-filter": "JSON.GET {key} $.items[?(@.id=={i})]",
+    "json.mget": "JSON.MGET [10 {any}] $.name",
+    "json.type": "JSON.TYPE {key} $.items[{i}].id",
+    "json.strlen": "JSON.STRLEN {key} $.name",
+    "json.arrlen": "JSON.ARRLEN {key} $.items",
+    "json.arrindex": "JSON.ARRINDEX {key} $.items {i}",
+    **{f"json.{name}": f"JSON.{name.upper()} {{key}} $.owner" for name in ("objkeys", "objlen", "resp")},
+    "json.debug-memory": "JSON.DEBUG MEMORY {key} $.owner",
+}, writes={
+    "json.set": 'JSON.SET {key} $.items[{i}].name "<text:10>"',
+    "json.mset": 'JSON.MSET [4 {any} $.name "<text:20>"]',
+    "json.merge": 'JSON.MERGE {key} $.owner {{"name":"<text:10>"}}',
+    "json.del": "JSON.DEL {key} $.items[{i}]" + ADD_ITEM,
+    "json.forget": "JSON.FORGET {key} $.count ; JSON.SET {key} $.count <op>",
+    "json.clear": "JSON.CLEAR {key} $.owner ; JSON.SET {key} $.owner.id <op>",
+    "json.toggle": "JSON.TOGGLE {key} $.active",
+    "json.numincrby": "JSON.NUMINCRBY {key} $.items[{i}].id 1",
+    "json.nummultby": "JSON.NUMMULTBY {key} $.count -1",
+    "json.numpowby": "JSON.SET {key} $.count <any:1000> ; JSON.NUMPOWBY {key} $.count 2",
+    "json.strappend": 'JSON.SET {key} $.name "<text:10>" ; JSON.STRAPPEND {key} $.name "<text:10>"',
+    "json.arrappend": "JSON.ARRPOP {key} $.items 0" + ADD_ITEM,
+    "json.arrinsert": f"JSON.ARRINSERT {{key}} $.items {{i}} {ITEM} ; JSON.ARRPOP {{key}} $.items",
+    "json.arrpop": "JSON.ARRPOP {key} $.items" + ADD_ITEM,
+    "json.arrtrim": "JSON.ARRTRIM {key} $.items 1 -1" + ADD_ITEM,
+})
+FILTERS = Data("filters", {100: 400, 10000: 40, 100000: 4}, [
+    ("BF.RESERVE {next} 0.01 {wide}", 0),
+    ("BF.MADD {next} [100 <turn:{size}>]", 100)
+], reads={
+    "bf.exists": "BF.EXISTS {key} <any:{wide}>",
+    "bf.mexists": "BF.MEXISTS {key} [10 <any:{wide}>]",
+    "bf.card": "BF.CARD {key}",
+    "bf.info": "BF.INFO {key}",
+}, writes={
+    "bf.add": "BF.ADD {key} <op>",
+    "bf.madd": "BF.MADD {key} [10 <text:10>]",
+    "bf.insert": "BF.INSERT {key} NOCREATE ITEMS [10 <text:10>]",
+    "bf.reserve": "DEL {new} ; BF.RESERVE {new} 0.01 {size}",
+})
+AGAINST_KVROCKS = {*DOCUMENTS.rows(), *FILTERS.rows()}  # the only packaged server that has these commands
+
 DATA_SETS = [
     KEYSPACE, STRINGS, FREQUENCIES, TEXTS, COUNTERS, DATABASES, BITMAPS, LARGE_BITMAPS, HYPERLOGLOGS, HASHES, SMALL_HASHES, HASH_VALUES,
     EXPIRING_FIELDS, LISTS, QUEUES, NUMBERS, SETS, SET_ALGEBRA, INTEGER_SETS, SORTED_SETS, LARGE_SORTED_SET, SCHEDULES, NAMES,
-    SORTED_ALGEBRA, PLACES, STREAMS, PENDING,
+    SORTED_ALGEBRA, PLACES, STREAMS, PENDING, DOCUMENTS, FILTERS,
 ]

@@ -1,7 +1,8 @@
 """Measures every command that reads or writes keys at three sizes, beside Valkey with `appendfsync always`.
 
 A ratio is Valkey's CPU time for an operation divided by Duramen's: above 1 is better. Commands that Valkey lacks are
-measured against --redis, if that is 8.8 or later. ROW is a data set, a row such as hset, or one size of it, as in hset-1000.
+measured against --redis, if that is 8.8 or later. Those of JSON are measured against --kvrocks, and are left out of the
+summary and the plot. ROW is a data set, a row such as hset, or one size of it, as in hset-1000.
 """
 
 import argparse
@@ -19,7 +20,7 @@ from bench.runner.main import Results, Suite
 from bench.runner.table import Row, table_lines
 from bench.sweep import summary
 from bench.sweep.measure import Cost, Round, peer_of
-from bench.sweep.rows import AGAINST_REDIS, DATA_SETS, Data
+from bench.sweep.rows import AGAINST_KVROCKS, AGAINST_REDIS, DATA_SETS, Data
 from bench.sweep.summary import FLOOR, Profile, Result, figure, growth_of
 
 measured: list[list[Result]] = []  # each row's results, by size
@@ -51,7 +52,7 @@ def table_rows(sizes: list[Result]) -> Iterator[Any]:
     if sizes[-1].ours.logged >= 0.5:
         note += f"; WAL {figure(growth.logged[0])} ×, AOF {figure(growth.logged[1])} ×"
     for result in sizes:
-        what = result.operation[:60] + (", against Redis" if peer_of(result.name) == "redis" else "")
+        what = result.operation[:60] + {"redis": ", against Redis", "kvrocks": ", against Kvrocks"}.get(peer_of(result.name), "")
         yield Row(result.label(), what, describe(result.ours), describe(result.peer), result.ratio(), FLOOR,
                   note=note if len(sizes) > 1 else "")
 
@@ -60,6 +61,8 @@ def data_rows(data: Data, lab: Any) -> Iterator[Any]:
     """A row that fails does not keep the others from being measured."""
     chosen = {size: [row for row in data.rows() if names_of(data, row, size) & lab.options.chosen] for size in data.keys}
     left_out = set() if is_new_redis(lab.options.redis) else AGAINST_REDIS.intersection(sum(chosen.values(), []))
+    if AGAINST_KVROCKS.issuperset(data.rows()) and not shutil.which(lab.options.kvrocks):
+        raise Skip(f"{lab.options.kvrocks} is not installed")
     rounds: dict[tuple[str, int], list[Result]] = {}
     failures = []
     for size in list(data.keys) * lab.rounds:
@@ -78,7 +81,8 @@ def data_rows(data: Data, lab: Any) -> Iterator[Any]:
     lab.raw.update({each[0].label(): [dataclasses.asdict(result) for result in each] for each in rounds.values() if each})
     for row in data.rows():
         if sizes := [median_of(each) for size in data.keys if (each := rounds.get((row, size)))]:
-            measured.append(sizes)
+            if row not in AGAINST_KVROCKS:
+                measured.append(sizes)
             yield from table_rows(sizes)
     if failures:
         raise Failure("\n".join(failures))
@@ -104,7 +108,8 @@ def worst_first(results: Results) -> list[str]:
 
 def plot(results: Results, path: str) -> None:
     with open(path, "w", encoding="utf-8") as file:
-        file.write(chart.draw_distribution([row.value for row, _ in results], "Valkey's CPU time divided by Duramen's", describe_machine()))
+        ratios = [row.value for row, _ in results if not row.what.endswith("against Kvrocks")]
+        file.write(chart.draw_distribution(ratios, "Valkey's CPU time divided by Duramen's", describe_machine()))
 
 
 SUITE = Suite({data.name: functools.partial(data_rows, data) for data in DATA_SETS}, seconds=0.05, add_flags=add_flags,
