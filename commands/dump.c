@@ -1,6 +1,7 @@
 #include "cluster/node/level.h"
 #include "commands/families.h"
 #include "exec/call/collections.h"
+#include "exec/call/mode.h"
 #include "types/rdb/rdb.h"
 
 /* Keys on their way to and from a Redis, in its format (types/rdb/rdb.h). */
@@ -117,14 +118,14 @@ static bool restore(struct call *call, const struct rdb_payload *payload, int64_
         call_notify(call, NOTIFY_GENERIC, "del", key);
         return call_delete(call, key);
     }
-    struct call_savepoint before = call_savepoint(call);
+    struct call_savepoint before = {0};
+    bool may_write_pages = expired && call_has(call, MODE_COLLECTIONS);
+    if (may_write_pages) before = call_savepoint(call);
     struct collection *collection = call_create(call, key, payload->type, expires_ms);
     if (collection == NULL || !was_read(call, rdb_read_collection(work, payload, collection)))
         return false;
-    if (expired) {
-        call_rollback(call, &before); /* a large filter has written its pages already */
-        collection_clear(collection);
-    }
+    if (may_write_pages) call_rollback(call, &before); /* a large filter has written some already */
+    if (expired) collection_clear(collection);
     return true;
 }
 

@@ -25,9 +25,8 @@ void commands_register(void)
         {commands_stream_read, "stream"}, {commands_stream_group, "stream"},
         {commands_stream_pending, "stream"}, {commands_stream_info, "stream"},
         {commands_geo, "geo"}, {commands_pubsub, "pubsub"}, {commands_sort, "generic"},
-        {commands_database, "generic"}, {commands_migration, "server"},
-        {commands_increx, "string"}, {commands_json_read, "json"}, {commands_json_write, "json"},
-        {commands_bloom, "bloom"}};
+        {commands_database, "generic"}, {commands_migration, "server"}, {commands_increx, "string"},
+        {commands_json_read, "json"}, {commands_json_write, "json"}, {commands_bloom, "bloom"}};
     modules_register();
     if (command_find(bytes_of_text(families[0].rows->name)) != NULL) return;
     mode_register(&mode_directory);

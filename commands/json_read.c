@@ -86,7 +86,7 @@ static void print_match(struct printer *printer, const struct shown *shown, size
     if (printer->at == NULL) {
         shown->sizes[index] = json_size(document, node);
     } else {
-        json_copy(document, node, printer->at + printer->size, shown->sizes[index]);
+        json_emit(document, node, printer->at + printer->size, shown->sizes[index]);
     }
     printer->size += shown->sizes[index];
 }

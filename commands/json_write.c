@@ -669,7 +669,7 @@ static bool pop_item(
     uint64_t size = json_size(document, &item);
     uint8_t *at = work_take(json_work(document), size);
     if (at == NULL) return false;
-    json_copy(document, &item, at, size);
+    json_emit(document, &item, at, size);
     json_cut(document, array, index, 1);
     return give_text(bytes_of(at, size), result_out);
 }

@@ -213,8 +213,10 @@ void request_make_cut(struct request *request)
             newer > BACKUP_FORMAT_PAGES
                 ? "the cluster has stored JSON documents or Bloom filters, which this version of "
                   "`duramen backup` cannot read; upgrade it"
-                : "the cluster's log has strings in pages or elements of 16 MiB or more, which this "
-            "version of `duramen backup` cannot read; upgrade it, or finish the nodes' upgrade");
+                : "the cluster's log has strings in pages or elements of 16 MiB or more, which "
+                  "this "
+                  "version of `duramen backup` cannot read; upgrade it, or finish the nodes' "
+                  "upgrade");
     } else {
         snprintf(request->message, sizeof request->message, "%s",
             *cut != NULL                 ? node_backup_reason(*cut)

@@ -210,7 +210,7 @@ uint64_t json_size(struct collection *document, struct json_node *node)
 }
 
 /* NOLINTNEXTLINE(readability-non-const-parameter): put() writes to it */
-void json_copy(struct collection *document, struct json_node *node, uint8_t *at, uint64_t size)
+void json_emit(struct collection *document, struct json_node *node, uint8_t *at, uint64_t size)
 {
     struct output out = {.at = at, .capacity = size};
     put_node(document, node, &out);
@@ -223,6 +223,6 @@ struct bytes json_text(struct collection *document, struct json_node *node)
     if (!is_mark(node->text)) return records_keep(document, node->text);
     uint64_t size = json_size(document, node);
     uint8_t *at = work_take(json_work(document), size);
-    if (at != NULL) json_copy(document, node, at, size);
+    if (at != NULL) json_emit(document, node, at, size);
     return json_work(document)->err == OK ? bytes_of(at, size) : bytes_of_text("null");
 }

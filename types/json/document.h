@@ -54,7 +54,7 @@ bool json_next(struct collection *document, struct json_walk *walk, struct json_
 struct bytes json_text(struct collection *document, struct json_node *node);
 /* Return the size of that text, and write exactly so many bytes, unless the work ends. They need no memory for it. */
 uint64_t json_size(struct collection *document, struct json_node *node);
-void json_copy(struct collection *document, struct json_node *node, uint8_t *at, uint64_t size);
+void json_emit(struct collection *document, struct json_node *node, uint8_t *at, uint64_t size);
 
 /* ---- editing ----
  * All texts are canonical, and must last as long as the work. The caller checks JSON_DEPTH_MAX. */

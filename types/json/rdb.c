@@ -29,7 +29,7 @@ static uint16_t write_document(struct rdb_writer *writer, struct collection *doc
     module_write_begin(writer, TYPE_JSON, AS_TEXT);
     uint8_t *at = module_write_string(writer, size) ? buffer_reserve(writer->out, size) : NULL;
     if (at != NULL) {
-        json_copy(document, &root, at, size);
+        json_emit(document, &root, at, size);
         buffer_wrote(writer->out, size);
     }
     return module_write_end(writer);

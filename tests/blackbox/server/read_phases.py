@@ -30,6 +30,9 @@ geopos g% m1; geohash g% m1; geodist g% m1 m2; geosearch g% FROMMEMBER m1 BYRADI
 georadius_ro g% 0 0 500 km ASC; georadiusbymember_ro g% m1 500 km ASC; pfcount p%; pfcount p0 p%
 xrange x% - +; xrevrange x% + - COUNT 5; xlen x%; xread STREAMS x% 0; xpending x% group; xinfo stream x%
 xinfo groups x%; xinfo consumers x% group
+json.get j%; json.get j% $.a[?(@.s=~"^m1")].n; json.mget j0 j% $.a[1]; json.type j% $.a; json.resp j% $.a[2]; json.debug memory j%
+json.strlen j% $.a[0].s; json.arrlen j% $.a; json.arrindex j% $.a 1; json.objkeys j%; json.objlen j%
+bf.exists b% 1; bf.mexists b% 1 x; bf.card b%; bf.info b%; bf.debug b%; bf.scandump b% 1
 """
 # These always run on the event loop.
 ON_THE_LOOP = {"hscan", "sscan", "zscan", "sort_ro", "eval_ro", "evalsha_ro", "fcall_ro",
@@ -54,6 +57,9 @@ def fill(client: Client) -> None:
             ("ZADD", f"z{size}", *(word for i in numbers for word in (i, f"m{i}"))),
             ("GEOADD", f"g{size}", *(word for i in numbers for word in (i / 100, i / 100, f"m{i}"))),
             ("PFADD", f"p{size}", *numbers),
+            ("JSON.SET", f"j{size}", "$", '{"a":[]}'),
+            ("JSON.ARRAPPEND", f"j{size}", "$.a", *(f'{{"n":{i},"s":"m{i}"}}' for i in numbers)),
+            ("BF.INSERT", f"b{size}", "CAPACITY", 20 * count, "ITEMS", *numbers),
             *(("XADD", f"x{size}", f"{i + 1}-0", "f", i) for i in numbers),
             ("XGROUP", "CREATE", f"x{size}", "group", 0)])
 
