@@ -3,6 +3,6 @@ unit_test(test_stream SOURCES test_stream.c shelf.c USES types_collection SUITES
 unit_test(test_check SOURCES test_check.c shelf.c USES types_collection SUITES check)
 unit_test(test_hints SOURCES test_hints.c shelf.c USES types_collection SUITES hints LABELS search)
 unit_test(test_hll USES types SUITES hll)
-unit_test(test_document SOURCES test_document.c shelf.c USES types_collection SUITES document)
+unit_test(test_document SOURCES test_document.c shelf.c USES types_collection SUITES document LABELS search)
 unit_test(test_json_text USES types_collection SUITES json_text)
-unit_test(test_json_path SOURCES test_json_path.c shelf.c USES types_collection SUITES json_path)
+unit_test(test_json_path SOURCES test_json_path.c shelf.c USES types_collection SUITES json_path LABELS search)
