@@ -20,7 +20,7 @@ JOBS = $(shell getconf _NPROCESSORS_ONLN)
 .NOTPARALLEL:
 
 all:
-	@command -v $(CMAKE) >/dev/null || { echo "cmake is missing: install CMake 3.25 or newer" >&2; exit 1; }
+	@command -v $(CMAKE) >/dev/null || { echo "cmake is missing: install CMake 4.4 or newer" >&2; exit 1; }
 	@test -f "$(BUILD)/cmake_install.cmake" || $(CMAKE) -S . -B "$(BUILD)" -G "Unix Makefiles" \
 	    -DDURAMEN_TESTS=OFF -DDURAMEN_LTO=ON $(CMAKE_FLAGS)
 	@! grep -qx DURAMEN_WERROR:BOOL=ON "$(BUILD)/CMakeCache.txt" || $(CMAKE) -DDURAMEN_WERROR=OFF $(CMAKE_FLAGS) "$(BUILD)"

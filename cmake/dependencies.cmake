@@ -1,4 +1,13 @@
-# Finds the libraries, and names all that are missing or too old at once. docs/operations/setup.md has the same list.
+# Checks the compiler, finds the libraries, and names all that are missing or too old at once.
+# docs/operations/setup.md has the same list.
+if(NOT (CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 16) AND
+   NOT (CMAKE_C_COMPILER_ID STREQUAL "Clang" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 22))
+  message(FATAL_ERROR "Duramen is written in C23, and needs at least GCC 16 or clang 22:\n"
+    "  ${CMAKE_C_COMPILER} is ${CMAKE_C_COMPILER_ID} ${CMAKE_C_COMPILER_VERSION}\n"
+    "Name a newer compiler in CC, remove ${PROJECT_BINARY_DIR}/CMakeCache.txt, and run this again. "
+    "docs/operations/setup.md says where to get one.")
+endif()
+
 find_package(PkgConfig)
 if(NOT PKG_CONFIG_FOUND)
   message(FATAL_ERROR "pkg-config is missing: install it (pkg-config or pkgconf), and run this again.")

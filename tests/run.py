@@ -53,7 +53,7 @@ TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at", "p
 
 
 def prepare_process() -> None:
-    """Turns address space randomisation off for all tests: the sanitizers of gcc 12 cannot place their shadow memory in
+    """Turns address space randomisation off for all tests: the sanitizers cannot place their shadow memory in
     every layout. Gives the run its own tmpfs with huge pages, where it may mount one: nodes fill WAL files there in less
     than half the CPU time, and the files of a killed test vanish with the run."""
     addr_no_randomize, clone_newns, recursive_slave = 0x40000, 0x20000, 0x4000 | 0x80000
@@ -145,7 +145,7 @@ def build_step(build: str, command: list[str], report: Report) -> bool:
 
 
 def unpack_arm64_libraries(report: Report) -> bool:
-    if os.uname().machine == "x86_64" and shutil.which("aarch64-linux-gnu-gcc") and shutil.which("qemu-aarch64"):
+    if os.uname().machine == "x86_64" and all(map(shutil.which, ("clang-22", "aarch64-linux-gnu-ld", "qemu-aarch64"))):
         return build_step("arm64", ["tests/lib/arm64-root", "build/arm64-root"], report)
     report.lines.append("skipped: the arm64 build: it needs Debian on x86-64, and scripts/install-deps arm64")
     return False

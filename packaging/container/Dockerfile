@@ -2,8 +2,17 @@
 #
 #   docker build -f packaging/container/Dockerfile -t duramen .      (in the root of the repository)
 
+FROM mambaorg/micromamba:2 AS micromamba
+
+# Debian's compiler and CMake are too old. Those of conda-forge build against Debian's libraries, and stay in this stage.
 FROM debian:12-slim AS build
 WORKDIR /src
+COPY --from=micromamba /bin/micromamba /usr/local/bin/
+COPY scripts/install-toolchain scripts/
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates \
+    && scripts/install-toolchain /opt/toolchain gcc cmake
+ENV PATH=/opt/toolchain/bin:$PATH
 COPY scripts/install-deps scripts/
 RUN scripts/install-deps build docs
 COPY . .

@@ -22,7 +22,7 @@ LISTS = {
 
 
 def errors(text):
-    done = subprocess.run([sys.argv[1], "-std=gnu17", "-fsyntax-only", "-x", "c", "-"], input=text, text=True,
+    done = subprocess.run([sys.argv[1], "-std=gnu23", "-fsyntax-only", "-x", "c", "-"], input=text, text=True,
                           stderr=subprocess.PIPE, env=dict(os.environ, LC_ALL="C"))
     return done.stderr if done.returncode != 0 else ""
 

@@ -73,30 +73,58 @@ def copy_of_scripts():
 
 
 def test_nothing_is_installed_on_a_system_whose_packages_cannot_build_it():
-    offered = {"cmake": "3.22.1-1ubuntu1", "libcurl4-openssl-dev": "7.81.0-1", "liblmdb-dev": "1.0.1-1", "libnng-dev": "(none)"}
+    offered = {"libcurl4-openssl-dev": "7.81.0-1", "liblmdb-dev": "1.0.1-1", "libnng-dev": "(none)"}
     tools = folder_with({
-        "dpkg-query": "#!/bin/sh\n", "cmake": "#!/bin/sh\nexit 127\n", "sudo": '#!/bin/sh\nexec "$@"\n',
+        "dpkg-query": "#!/bin/sh\n", "sudo": '#!/bin/sh\nexec "$@"\n',
         "pkg-config": '#!/bin/sh\ncase "$*" in *liburing) echo 2.9 ;; *) exit 1 ;; esac\n',  # built by hand
         "apt-get": '#!/bin/sh\necho "$*" >>"$0.log"\n',
         "apt-cache": '#!/bin/sh\ncase $2 in %s liburing-dev) v=2.1-2 ;; *) v=1:99-1 ;; esac\necho "  Candidate: $v"\n'
                      % " ".join("%s) v='%s' ;;" % pair for pair in offered.items())})
     output = call(copy_of_scripts() / "scripts/run", succeeds=False, PATH="%s:%s" % (tools, os.environ["PATH"]))
-    for line in ("cmake 3.22.1 is too old: 3.25", "libcurl4-openssl-dev 7.81.0 is too old: 7.85", "liblmdb-dev 1.0.1 is too new",
-                 "libnng-dev is not available"):
+    for line in ("libcurl4-openssl-dev 7.81.0 is too old: 7.85", "liblmdb-dev 1.0.1 is too new", "libnng-dev is not available"):
         check(line in output, line, output)
     check("liburing" not in output and "zlib" not in output and "building" not in output, output)
     check("install" not in (tools / "apt-get.log").read_text())
+
+
+def test_old_tools_are_named_and_never_taken_from_debian():
+    def install_deps(group, succeeds, **versions):
+        tools = folder_with({
+            "dpkg-query": "#!/bin/sh\nprintf 'installed:%%s ' %s\n" % " ".join(packages),
+            "apt-get": '#!/bin/sh\ntouch "$0.log"\n', "sudo": '#!/bin/sh\nexec "$@"\n',
+            **{name: "#!/bin/sh\necho %s\n" % version for name, version in versions.items()}})
+        output = call(SOURCE + "/scripts/install-deps", group, succeeds=succeeds, CC="cc", PATH="%s:%s" % (tools, os.environ["PATH"]))
+        check(not (tools / "apt-get.log").exists(), output)
+        return output
+
+    packages = call(SOURCE + "/scripts/install-deps", "--list", "test").split()
+    check(not {"gcc", "cmake", "nodejs", "npm"} & set(packages), packages)
+    output = install_deps("test", False, cc="12", cmake="cmake version 3.25.1", node="")
+    for line in "GCC 12 is too old: 16", "CMake 3.25.1 is too old: 4.4", "Node.js is missing: 26", "conda-forge":
+        check(line in output, line, output)
+    check("clang 19.1.7 is too old: 22" in install_deps("build", False, cc="clang version 19.1.7"))
+    install_deps("build", True, cc="16", cmake="cmake version 4.10.0", node="v18.19.0")
+
+
+def test_cmake_refuses_an_old_compiler():
+    for name, version, is_refused in ("GNU", "15.2.0", True), ("Clang", "21.1.0", True), ("GNU", "16.1.0", False):
+        script = folder_with({"check.cmake": 'macro(find_package)\nmessage(FATAL_ERROR "it goes on")\nendmacro()\n'
+                                             "include(%s/cmake/dependencies.cmake)\n" % SOURCE}) / "check.cmake"
+        output = call("cmake", "-DCMAKE_C_COMPILER_ID=" + name, "-DCMAKE_C_COMPILER_VERSION=" + version, "-P", script, succeeds=False)
+        check(("GCC 16 or clang 22" if is_refused else "it goes on") in output, name, version, output)
 
 
 @labels("long")
 def test_another_distribution_is_told_what_it_lacks_or_builds():
     tools = folder_with({})
     for name in os.listdir("/usr/bin"):
-        if not name.startswith(("apt", "dpkg", "ninja")):
+        if not name.startswith(("apt", "dpkg", "ninja")) and name not in ("cc", "cmake"):
             (tools / name).symlink_to("/usr/bin/" + name)
+    for name in "cc", "cmake":
+        (tools / name).symlink_to(shutil.which(name))
     tree = copy_of_scripts()
     (tree / "main.c").write_text('#include <stdio.h>\nint main(void) { return puts("it runs") < 0; }\n')
-    (tree / "CMakeLists.txt").write_text("""cmake_minimum_required(VERSION 3.25)
+    (tree / "CMakeLists.txt").write_text("""cmake_minimum_required(VERSION 4.4)
         project(duramen C)
         set(DURAMEN_CRITERION ON)
         include(cmake/dependencies.cmake)
@@ -123,7 +151,7 @@ def test_a_warning_stops_only_the_build_of_the_tests():
     tree = folder_with({
         "main.c": "#warning from a newer compiler\nint main(void) { return 0; }\n",
         "scripts/install-deps": "#!/bin/sh\n",
-        "CMakeLists.txt": """cmake_minimum_required(VERSION 3.25)
+        "CMakeLists.txt": """cmake_minimum_required(VERSION 4.4)
             project(duramen C)
             option(DURAMEN_WERROR "" OFF)
             add_compile_options($<$<BOOL:${DURAMEN_WERROR}>:-Werror>)

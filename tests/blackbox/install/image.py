@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """buildah builds the Dockerfile, and crun runs three containers of that image.
 
-No registry is asked: debootstrap makes the base image from the machine's Debian mirror, or from DEBIAN_MIRROR."""
+No registry of images is asked: debootstrap makes the base image from the machine's Debian mirror, or from DEBIAN_MIRROR,
+and the machine's micromamba stands in for its image. The build gets its compiler from conda-forge."""
 
 import contextlib
 import json
@@ -40,7 +41,11 @@ def built_image() -> Iterator[tuple[str, Any]]:
     buildah = ["buildah", "--root", folder + "/images", "--runroot", folder + "/run", "--storage-driver", "vfs"]
     base = call(*buildah, "from", "scratch")
     call("debootstrap", "--variant=minbase", "bookworm", call(*buildah, "mount", base), *os.environ.get("DEBIAN_MIRROR", "").split())
+    call(*buildah, "config", "--env", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)
     call(*buildah, "commit", "--rm", base, "docker.io/library/debian:12-slim")
+    micromamba = call(*buildah, "from", "scratch")
+    call(*buildah, "copy", micromamba, os.path.realpath(str(shutil.which("micromamba"))), "/bin/micromamba")
+    call(*buildah, "commit", "--rm", micromamba, "docker.io/mambaorg/micromamba:2")
     call(*buildah, "build", "--pull-never", "--isolation", "chroot", "--format", "docker", "--tag", "duramen",
          "--file", os.path.join(SOURCE, "packaging", "container", "Dockerfile"), SOURCE)
     settings = json.loads(call(*buildah, "inspect", "--type", "image", "duramen"))["Docker"]["config"]
@@ -107,8 +112,8 @@ class Container:
 
 
 def test_three_containers_of_the_image_survive_a_kill() -> None:
-    if os.geteuid() != 0 or not all(map(shutil.which, ("buildah", "crun", "debootstrap"))):
-        skip("it needs root, buildah, crun and debootstrap (scripts/install-deps deploy)")
+    if os.geteuid() != 0 or not all(map(shutil.which, ("buildah", "crun", "debootstrap", "micromamba"))):
+        skip("it needs root, micromamba, buildah, crun and debootstrap (scripts/install-deps deploy)")
     with built_image() as (root, settings), contextlib.ExitStack() as stack:
         if not can_cut():  # only now: the build needs the mirror
             return

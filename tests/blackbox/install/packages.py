@@ -99,6 +99,7 @@ def test_make_installs_and_uninstalls():
     check(pages and pages <= files_in(manual), "links lead nowhere", pages - files_in(manual))
     for unit in UNITS[:2]:
         check('ExecStart="/opt/my duramen/bin/duramen" ' in read(root + "/lib/systemd/system/" + unit), unit)
+    check(not re.search("RPATH|RUNPATH", call("readelf", "-d", root + "/bin/duramen")), "it needs the compiler's folder")
     serves(root + "/bin/duramen")
     write(root + "/bin/other", "")
     make("uninstall", *place)

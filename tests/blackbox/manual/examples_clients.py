@@ -260,7 +260,9 @@ def test_the_lines_of_the_index():
         steps = re.findall(r"^\$ (.*)\n((?:[^$`].*\n)*)", file.read(), re.M)
     check(len(steps) >= 5, steps)
     with Node(args=SMALL) as node:
-        environment = {**own_environment(), "DURAMEN_NODE": str(node.resp_port), "PATH": "/usr/bin:" + os.environ["PATH"]}
+        debian = temp_folder()  # only Debian's Python has python3-redis
+        os.symlink("/usr/bin/python3", debian + "/python3")
+        environment = {**own_environment(), "DURAMEN_NODE": str(node.resp_port), "PATH": debian + ":" + os.environ["PATH"]}
         for line, printed in steps:
             done = subprocess.run(["sh", "-c", line], cwd=folder, env=environment, capture_output=True, text=True, check=False,
                                   timeout=300)

@@ -59,7 +59,8 @@ def calls_under_the_filter(folder: str) -> set[str]:
 
 def test_three_nodes_fail_over_and_make_only_calls_that_the_filter_allows() -> None:
     folder = temp_folder()
-    subprocess.run(["aarch64-linux-gnu-gcc", "-shared", "-fPIC", '-DFILE="%s/filter"' % folder, "-xc", "-", "-o", folder + "/front.so"],
+    subprocess.run(["clang-22", "--target=aarch64-linux-gnu", "--sysroot", os.path.join(SOURCE, "build", "arm64-root", "tree"),
+                    "-shared", "-fPIC", '-DFILE="%s/filter"' % folder, "-xc", "-", "-o", folder + "/front.so"],
                    input=EXPORT_FILTER, text=True, check=True)
     traced = ["env", "DURAMEN_SECCOMP=auto", "QEMU_SET_ENV=LD_PRELOAD=%s/front.so" % folder, "QEMU_STRACE=1",
               "QEMU_LOG_FILENAME=%s/trace" % folder]
