@@ -305,7 +305,7 @@ export class Ring {
     const last = this.at.ranges;
     /** @type {Record<string, number>} */
     const steps = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1, PageDown: Math.ceil(last / 8), PageUp: -Math.ceil(last / 8) };
-    let next = this.current;
+    let next;
     if (event.key in steps) next = (this.current - 1 + steps[event.key] + last) % last + 1;
     else if (event.key === 'Home') next = 1;
     else if (event.key === 'End') next = last;

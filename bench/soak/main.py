@@ -8,7 +8,7 @@ No acknowledged write may be lost, no replica may differ, and no client of a run
 return to a restarted or replaced node as soon as its /health/ready succeeds. In the last sixth of the run, memory, disk and p99 must
 stay within 1.5 times those of the same span just after the filling.
 
-It needs root for the memory limits, Node.js 20, and six times the data's size on the disk.
+It needs root for the memory limits, Node.js 26, and six times the data's size on the disk.
 """
 
 import argparse
@@ -320,7 +320,7 @@ def run() -> int:
     os.environ.pop("DURAMEN_FOLLOW_CLIENTS")  # the benchmarks set it, and the soak has default settings
     os.environ["DURAMEN_CPUS"] = str(options.cpus)
     tests = os.path.join(ROOT, "tests")
-    if subprocess.run([tests + "/lib/npm-install", tests + "/apps", MODULES, "20"], check=False).returncode != 0:
+    if subprocess.run([tests + "/lib/npm-install", tests + "/apps", MODULES], check=False).returncode != 0:
         return 1
     options.previous = options.previous or subprocess.check_output([sys.executable, "-Bc", PREVIOUS], cwd=tests, text=True).strip()
     signal.signal(signal.SIGTERM, signal.default_int_handler)

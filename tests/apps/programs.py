@@ -24,7 +24,6 @@ SOURCE = os.path.dirname(os.path.dirname(HERE))
 FOLDER = os.path.join(os.environ.get("BUILD") or os.path.join(SOURCE, "build", "release"), "apps")
 NAMES = sorted(os.listdir(os.path.join(HERE, "programs")))
 SECONDS = 90  # after which a program gives up
-NODE_LEAST = 20
 
 # Debian's packages, by library. All others are for Node.js, and in package.json.
 PACKAGES = {
@@ -36,7 +35,7 @@ PACKAGES = {
     "sidekiq": "ruby-sidekiq ruby-redis-namespace",
     "phpredis": "php-cli php-redis", "predis": "php-cli php-predis",
     "symfony": "php-cli php-redis php-symfony-redis-messenger php-symfony-cache php-symfony-lock",
-    "hiredis": "gcc libhiredis-dev libevent-dev", "perl-redis": "libredis-perl",
+    "hiredis": "libhiredis-dev libevent-dev", "perl-redis": "libredis-perl",
     "redigo": "golang-go golang-github-gomodule-redigo-dev",
 }
 
@@ -47,7 +46,7 @@ def _output(*command):
 
 def _install_node_packages():
     """Why they are not there; None if they are."""
-    done = subprocess.run([SOURCE + "/tests/lib/npm-install", HERE, FOLDER, str(NODE_LEAST)], stdout=subprocess.PIPE, text=True)
+    done = subprocess.run([SOURCE + "/tests/lib/npm-install", HERE, FOLDER], stdout=subprocess.PIPE, text=True)
     return done.stdout.strip() if done.returncode else None
 
 

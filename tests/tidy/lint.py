@@ -28,7 +28,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 NPM_FOLDER = os.path.join(SOURCE, "build", "linters")
 NPM_PROGRAMS = os.path.join(NPM_FOLDER, "node_modules", ".bin", "")
-PROGRESS = r"(?m)^\[\d+/\d+\] Processing file .*\n"  # clang-tidy 19 prints it despite --quiet
+PROGRESS = r"(?m)^\[\d+/\d+\] Processing file .*\n"  # clang-tidy prints it despite --quiet
 WITHOUT_HEADERS = ("tests/apps/tls/hiredis.c",)  # Debian 12's hiredis has no TLS; its test builds a newer one
 
 
@@ -68,12 +68,12 @@ class Linter(NamedTuple):
 
 
 STYLE = "--style=file:" + os.path.join(SOURCE, ".clang-format")
-FORMAT = Linter("clang-format-19", is_c, [STYLE, "--dry-run", "--Werror"])  # other versions lay code out differently
+FORMAT = Linter("clang-format-22", is_c, [STYLE, "--dry-run", "--Werror"])  # other versions lay code out differently
 # A header is compiled alone, like a source, so each finding is reported once, and none in an older header.
 ANALYZER = Linter(
-    "clang-tidy", lambda path: is_c(path) and path not in WITHOUT_HEADERS,
+    "clang-tidy-22", lambda path: is_c(path) and path not in WITHOUT_HEADERS,
     ["--quiet", "--warnings-as-errors=*", "--config-file=" + os.path.join(SOURCE, ".clang-tidy"), "--header-filter=^$"],
-    ["--", "-xc", "-std=c17", "-D_POSIX_C_SOURCE=200809L", "-fno-caret-diagnostics", "-I" + SOURCE, '-DDURAMEN_VERSION=""'], batch=1)
+    ["--", "-xc", "-std=c23", "-D_POSIX_C_SOURCE=200809L", "-fno-caret-diagnostics", "-I" + SOURCE, '-DDURAMEN_VERSION=""'], batch=1)
 TIDY = ANALYZER._replace(flags=ANALYZER.flags + ["--checks=-clang-analyzer-*"], batch=25)
 LINTERS = (
     FORMAT,
@@ -98,8 +98,7 @@ def why_missing(program):
     """Returns None if the program is installed. Installs those that come from npm."""
     if not program.startswith(NPM_PROGRAMS):
         return None if shutil.which(program) else "it is not installed; run scripts/install-deps test"
-    done = subprocess.run([os.path.join(SOURCE, "tests", "lib", "npm-install"), HERE, NPM_FOLDER, "18"],
-                          stdout=subprocess.PIPE, text=True)
+    done = subprocess.run([os.path.join(SOURCE, "tests", "lib", "npm-install"), HERE, NPM_FOLDER], stdout=subprocess.PIPE, text=True)
     return done.stdout if done.returncode else None
 
 
@@ -139,10 +138,10 @@ def linted_files():
 
 # path: its text, the one linter that must object, and a part of that finding
 PLANTED = {
-    "format.c": ("int  two_spaces;\n", "clang-format-19", "clang-format-violations"),
-    "names.c": ("int add(int a, int b);\n\nint add(int a, int c)\n{\n    return a + c;\n}\n", "clang-tidy", "parameter-name"),
-    "macro.h": ("#define TWICE(a) a * 2\n", "clang-tidy", "macro-parentheses"),
-    "inline.h": ("static inline double half(int a)\n{\n    return 1.0 + a / 2;\n}\n", "clang-tidy", "integer-division"),
+    "format.c": ("int  two_spaces;\n", "clang-format-22", "clang-format-violations"),
+    "names.c": ("int add(int a, int b);\n\nint add(int a, int c)\n{\n    return a + c;\n}\n", "clang-tidy-22", "parameter-name"),
+    "macro.h": ("#define TWICE(a) a * 2\n", "clang-tidy-22", "macro-parentheses"),
+    "inline.h": ("static inline double half(int a)\n{\n    return 1.0 + a / 2;\n}\n", "clang-tidy-22", "integer-division"),
     "quotes.sh": ("#!/bin/sh\nls $1\n", "shellcheck", "SC2086"),
     "unused.py": ("import os\n", "flake8", "F401"),
     "scripts/returns.py": ("def add(number: int) -> str:\n    return number\n", "mypy", "return-value"),

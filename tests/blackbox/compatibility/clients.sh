@@ -36,14 +36,14 @@ run() {
     timeout 120 "$@" || failed=1
 }
 
-if why=$("$source/tests/lib/npm-install" "$source/tests/clients" "$folder" 20); then
+if why=$("$source/tests/lib/npm-install" "$source/tests/clients" "$folder"); then
     run node "$folder/smoke.mjs" "$port"
 else
     echo "skipped: $why"
 fi
 
 if printf '#include <hiredis/hiredis.h>\n' | ${CC:-cc} -E - >/dev/null 2>&1; then
-    if ${CC:-cc} -std=gnu17 -O1 -o "$folder/hiredis_smoke" "$source/tests/clients/hiredis_smoke.c" -lhiredis; then
+    if ${CC:-cc} -std=gnu23 -O1 -o "$folder/hiredis_smoke" "$source/tests/clients/hiredis_smoke.c" -lhiredis; then
         run "$folder/hiredis_smoke" "$port"
     else
         failed=1

@@ -266,7 +266,7 @@ class RedisCli:
 
 
 def install_node_clients():
-    why = subprocess.run([SOURCE + "/tests/lib/npm-install", SOURCE + "/tests/clients", os.path.join(BUILD, "clients"), "20"],
+    why = subprocess.run([SOURCE + "/tests/lib/npm-install", SOURCE + "/tests/clients", os.path.join(BUILD, "clients")],
                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     if why.returncode != 0:
         skip_part(why.stdout.decode().strip())
