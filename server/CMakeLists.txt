@@ -22,8 +22,4 @@ layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/drain.c http/backup.c http/restore.c
   http/own.c http/audit.c http/live.c http/watch.c http/events.c http/channels.c http/news.c http/changes.c http/secret.c http/places.c ../web/assets.c
   USES server_http_parse server_observe commands storage_archive PkgConfig::JANSSON)
-file(GLOB web_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/web/*.html ${PROJECT_SOURCE_DIR}/web/*.js
-  ${PROJECT_SOURCE_DIR}/web/*.css ${PROJECT_SOURCE_DIR}/web/*.svg)
-set_property(SOURCE ../web/assets.c PROPERTY OBJECT_DEPENDS "${web_files}")
-set_property(SOURCE ../web/assets.c PROPERTY COMPILE_DEFINITIONS WEB_FOLDER="${PROJECT_SOURCE_DIR}/web")
 layer(server_lib SOURCES server.c turn.c busy.c shutdown.c address.c tls_ports.c unix_socket.c reload.c peer.c peer_streams.c seeds.c rejoin.c table_file.c wal_ends.c opening.c starting.c process.c seccomp.c USES PkgConfig::SECCOMP server_redis server_http cluster_net)

@@ -1,82 +1,124 @@
-/* The assembler reads the files in: no generator, no copy of a copy, and the bytes land in .rodata. */
-
 #include "web/assets.h"
 
 #include "base/hash.h"
 
-#define EMBED(name, file)                                                                          \
-    __asm__(".pushsection .rodata\n"                                                               \
-            ".global " #name "_begin\n" #name "_begin:\n"                                          \
-            ".incbin \"" WEB_FOLDER "/" file "\"\n"                                                \
-            ".global " #name "_end\n" #name "_end:\n"                                              \
-            ".byte 0\n"                                                                            \
-            ".popsection\n");                                                                      \
-    extern const uint8_t name##_begin[], name##_end[]
-
-EMBED(web_index, "index.html");
-EMBED(web_script, "dashboard.js");
-EMBED(web_script_ask, "ask.js");
-EMBED(web_script_binary, "binary.js");
-EMBED(web_script_buckets, "buckets.js");
-EMBED(web_script_charts, "charts.js");
-EMBED(web_script_cluster, "cluster.js");
-EMBED(web_script_contact, "contact.js");
-EMBED(web_script_dom, "dom.js");
-EMBED(web_script_format, "format.js");
-EMBED(web_script_history, "history.js");
-EMBED(web_script_hour, "hour.js");
-EMBED(web_script_jobs, "jobs.js");
-EMBED(web_script_keys, "keys.js");
-EMBED(web_script_nodes, "nodes.js");
-EMBED(web_script_ownership, "ownership.js");
-EMBED(web_script_panels, "panels.js");
-EMBED(web_script_rights, "rights.js");
-EMBED(web_script_ring, "ring.js");
-EMBED(web_script_scenario, "scenario.js");
-EMBED(web_script_slow, "slow.js");
-EMBED(web_script_tree, "tree.js");
-EMBED(web_script_value, "value.js");
-EMBED(web_script_verdict, "verdict.js");
-EMBED(web_style, "dashboard.css");
-EMBED(web_icon, "favicon.svg");
+static const uint8_t index_page[] = {
+#embed "index.html"
+};
+static const uint8_t script_dashboard[] = {
+#embed "dashboard.js"
+};
+static const uint8_t script_ask[] = {
+#embed "ask.js"
+};
+static const uint8_t script_binary[] = {
+#embed "binary.js"
+};
+static const uint8_t script_buckets[] = {
+#embed "buckets.js"
+};
+static const uint8_t script_charts[] = {
+#embed "charts.js"
+};
+static const uint8_t script_cluster[] = {
+#embed "cluster.js"
+};
+static const uint8_t script_contact[] = {
+#embed "contact.js"
+};
+static const uint8_t script_dom[] = {
+#embed "dom.js"
+};
+static const uint8_t script_format[] = {
+#embed "format.js"
+};
+static const uint8_t script_history[] = {
+#embed "history.js"
+};
+static const uint8_t script_hour[] = {
+#embed "hour.js"
+};
+static const uint8_t script_jobs[] = {
+#embed "jobs.js"
+};
+static const uint8_t script_keys[] = {
+#embed "keys.js"
+};
+static const uint8_t script_nodes[] = {
+#embed "nodes.js"
+};
+static const uint8_t script_ownership[] = {
+#embed "ownership.js"
+};
+static const uint8_t script_panels[] = {
+#embed "panels.js"
+};
+static const uint8_t script_rights[] = {
+#embed "rights.js"
+};
+static const uint8_t script_ring[] = {
+#embed "ring.js"
+};
+static const uint8_t script_scenario[] = {
+#embed "scenario.js"
+};
+static const uint8_t script_slow[] = {
+#embed "slow.js"
+};
+static const uint8_t script_tree[] = {
+#embed "tree.js"
+};
+static const uint8_t script_value[] = {
+#embed "value.js"
+};
+static const uint8_t script_verdict[] = {
+#embed "verdict.js"
+};
+static const uint8_t style[] = {
+#embed "dashboard.css"
+};
+static const uint8_t icon[] = {
+#embed "favicon.svg"
+};
 
 bool web_asset_find(struct bytes path, struct web_asset *asset_out)
 {
     static const char script[] = "text/javascript; charset=utf-8";
     static const struct {
         const char *path, *type;
-        const uint8_t *begin, *end;
+        const uint8_t *at;
+        size_t size;
     } assets[] = {
-        {"/", "text/html; charset=utf-8", web_index_begin, web_index_end},
-        {"/dashboard.js", script, web_script_begin, web_script_end},
-        {"/ask.js", script, web_script_ask_begin, web_script_ask_end},
-        {"/binary.js", script, web_script_binary_begin, web_script_binary_end},
-        {"/buckets.js", script, web_script_buckets_begin, web_script_buckets_end},
-        {"/charts.js", script, web_script_charts_begin, web_script_charts_end},
-        {"/cluster.js", script, web_script_cluster_begin, web_script_cluster_end},
-        {"/contact.js", script, web_script_contact_begin, web_script_contact_end},
-        {"/dom.js", script, web_script_dom_begin, web_script_dom_end},
-        {"/format.js", script, web_script_format_begin, web_script_format_end},
-        {"/history.js", script, web_script_history_begin, web_script_history_end},
-        {"/hour.js", script, web_script_hour_begin, web_script_hour_end},
-        {"/jobs.js", script, web_script_jobs_begin, web_script_jobs_end},
-        {"/keys.js", script, web_script_keys_begin, web_script_keys_end},
-        {"/nodes.js", script, web_script_nodes_begin, web_script_nodes_end},
-        {"/ownership.js", script, web_script_ownership_begin, web_script_ownership_end},
-        {"/panels.js", script, web_script_panels_begin, web_script_panels_end},
-        {"/rights.js", script, web_script_rights_begin, web_script_rights_end},
-        {"/ring.js", script, web_script_ring_begin, web_script_ring_end},
-        {"/scenario.js", script, web_script_scenario_begin, web_script_scenario_end},
-        {"/slow.js", script, web_script_slow_begin, web_script_slow_end},
-        {"/tree.js", script, web_script_tree_begin, web_script_tree_end},
-        {"/value.js", script, web_script_value_begin, web_script_value_end},
-        {"/verdict.js", script, web_script_verdict_begin, web_script_verdict_end},
-        {"/dashboard.css", "text/css; charset=utf-8", web_style_begin, web_style_end},
-        {"/favicon.svg", "image/svg+xml", web_icon_begin, web_icon_end},
+        {"/", "text/html; charset=utf-8", index_page, sizeof index_page},
+        {"/dashboard.js", script, script_dashboard, sizeof script_dashboard},
+        {"/ask.js", script, script_ask, sizeof script_ask},
+        {"/binary.js", script, script_binary, sizeof script_binary},
+        {"/buckets.js", script, script_buckets, sizeof script_buckets},
+        {"/charts.js", script, script_charts, sizeof script_charts},
+        {"/cluster.js", script, script_cluster, sizeof script_cluster},
+        {"/contact.js", script, script_contact, sizeof script_contact},
+        {"/dom.js", script, script_dom, sizeof script_dom},
+        {"/format.js", script, script_format, sizeof script_format},
+        {"/history.js", script, script_history, sizeof script_history},
+        {"/hour.js", script, script_hour, sizeof script_hour},
+        {"/jobs.js", script, script_jobs, sizeof script_jobs},
+        {"/keys.js", script, script_keys, sizeof script_keys},
+        {"/nodes.js", script, script_nodes, sizeof script_nodes},
+        {"/ownership.js", script, script_ownership, sizeof script_ownership},
+        {"/panels.js", script, script_panels, sizeof script_panels},
+        {"/rights.js", script, script_rights, sizeof script_rights},
+        {"/ring.js", script, script_ring, sizeof script_ring},
+        {"/scenario.js", script, script_scenario, sizeof script_scenario},
+        {"/slow.js", script, script_slow, sizeof script_slow},
+        {"/tree.js", script, script_tree, sizeof script_tree},
+        {"/value.js", script, script_value, sizeof script_value},
+        {"/verdict.js", script, script_verdict, sizeof script_verdict},
+        {"/dashboard.css", "text/css; charset=utf-8", style, sizeof style},
+        {"/favicon.svg", "image/svg+xml", icon, sizeof icon},
     };
     for (size_t i = 0; i < sizeof assets / sizeof assets[0]; i++) {
         if (!bytes_equal(path, bytes_of_text(assets[i].path))) continue;
-        struct bytes content = bytes_of(assets[i].begin, (size_t)(assets[i].end - assets[i].begin));
+        struct bytes content = bytes_of(assets[i].at, assets[i].size);
         *asset_out = (struct web_asset){
             .type = assets[i].type, .content = content, .version = hash64(0, content) | 1};
         return true;
