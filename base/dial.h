@@ -1,8 +1,6 @@
 #ifndef BASE_DIAL_H
 #define BASE_DIAL_H
 
-#include <stdbool.h>
-
 struct addrinfo;
 
 /* Connects over TCP to "host:port" or "[::1]:port", blocking. Connecting, and each later send and receive, fail after

@@ -1,7 +1,6 @@
 #ifndef BASE_LIST_H
 #define BASE_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* A doubly linked list of structs that embed a link. Zero-initialised lists and links are valid, and a link knows its

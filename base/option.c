@@ -2,6 +2,7 @@
 
 #include <arpa/inet.h>
 #include <ctype.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -31,8 +32,7 @@ static enum err parse_scaled(const char *text, const struct unit *units, uint64_
     while (--end > point)
         part = (part + (uint64_t)(*end - '0') * units->factor) / 10;
     if (!bytes_decimal(bytes_of(text, (size_t)(point - text)), UINT64_MAX, &value) ||
-        __builtin_mul_overflow(value, units->factor, &value) ||
-        __builtin_add_overflow(value, part, &value))
+        ckd_mul(&value, value, units->factor) || ckd_add(&value, value, part))
         return ERR_INVALID;
     *value_out = value;
     return OK;
@@ -204,7 +204,7 @@ static bool check_bounds(const struct option_spec *spec, struct option_value *va
     bool mib = spec->kind == OPTION_SIZE && bound >= 1 << 20 && bound % (1 << 20) == 0;
     return advise(value, "write at %s %llu%s", low ? "least" : "most",
         (unsigned long long)(mib ? bound >> 20 : bound),
-        mib                               ? "MiB"
+        mib ? "MiB"
             : spec->kind == OPTION_MILLIS ? "ms"
                                           : "");
 }

@@ -2,7 +2,6 @@
 #define BASE_OUTPUT_H
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "base/buffer.h"
@@ -27,7 +26,7 @@ bool output_divert(void);
 FILE *output_results(void);
 
 /* As _exit(), but the error object is written, and results are flushed. */
-_Noreturn void output_exit_now(int exit_code);
+[[noreturn]] void output_exit_now(int exit_code);
 
 /* Opens the file of a report, or output_results() for "-"; NULL and errno if it cannot. */
 FILE *output_open(const char *path);

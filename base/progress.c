@@ -20,7 +20,7 @@ struct progress {
     uint64_t delegations;
 };
 
-static _Thread_local struct progress thread = {.lock = PTHREAD_MUTEX_INITIALIZER};
+static thread_local struct progress thread = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 void progress_listen(void (*listener)(void *ctx), void *ctx)
 {

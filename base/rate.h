@@ -1,7 +1,6 @@
 #ifndef BASE_RATE_H
 #define BASE_RATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The rate limiter: the generic cell rate algorithm (GCRA), which is equivalent to a token bucket. Its whole state is

@@ -5,12 +5,12 @@
 /* The macros here name every column, so a row that lacks one, or has an unknown word, does not compile. */
 
 #define CHECK_SHARED(name, number, backup, offline, online, regroup, flush, export, format)        \
-    _Static_assert(ON_REGROUP_##regroup != ON_REGROUP_MOVE && ON_FLUSH_##flush != ON_FLUSH_CLEAR,  \
+    static_assert(ON_REGROUP_##regroup != ON_REGROUP_MOVE && ON_FLUSH_##flush != ON_FLUSH_CLEAR,   \
         #name " has no owner to move or to be flushed with");                                      \
-    _Static_assert(ON_REGROUP_##regroup != ON_REGROUP_SHARE || (number) == ONCE_BUCKET,            \
+    static_assert(ON_REGROUP_##regroup != ON_REGROUP_SHARE || (number) == ONCE_BUCKET,             \
         "the mover can merge only replies");
 #define CHECK_OWNED(name, ...)                                                                     \
-    _Static_assert((name) % NODE_BUCKETS_MAX == 0, #name " is not aligned");
+    static_assert((name) % NODE_BUCKETS_MAX == 0, #name " is not aligned");
 REGISTRY_RECORDS(CHECK_SHARED, CHECK_OWNED)
 
 #define RULES_CASE(name, number, backup, offline, online, regroup, flush, export, format)          \

@@ -183,7 +183,7 @@ static const char *advice_on_habit(const struct subcommand *command, const char 
     return NULL;
 }
 
-static _Noreturn void refuse_flag(
+[[noreturn]] static void refuse_flag(
     const struct command_line *line, const char *dashes, const char *typed)
 {
     /* a value may be in the same argument: "--requirepass SECRET" */

@@ -48,10 +48,10 @@ struct subcommand {
 int subcommand_run(const struct subcommand *command, int argc, char **argv);
 bool subcommand_given(const struct command_line *line, const char *name);
 /* Prints a usage error on standard error, and exits. */
-_Noreturn void subcommand_refuse(const struct command_line *line, const char *format, ...)
+[[noreturn]] void subcommand_refuse(const struct command_line *line, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Like subcommand_refuse(), for an unexpected word. */
-_Noreturn void subcommand_refuse_word(const struct command_line *line, const char *word);
+[[noreturn]] void subcommand_refuse_word(const struct command_line *line, const char *word);
 /* Refuses the flag with any action but these, which are separated by '|'. */
 void subcommand_only_for(const struct command_line *line, const char *flag, const char *actions);
 

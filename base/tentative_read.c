@@ -1,3 +1,3 @@
 #include "base/tentative_read.h"
 
-_Thread_local struct tentative_read tentative_read;
+thread_local struct tentative_read tentative_read;

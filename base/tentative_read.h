@@ -1,7 +1,6 @@
 #ifndef BASE_TENTATIVE_READ_H
 #define BASE_TENTATIVE_READ_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* A read command runs *tentatively* on a follower's replica, or on a thread of a read phase. Code that cannot do its
@@ -19,8 +18,7 @@ struct tentative_read {
 };
 
 /* The caller of the command sets this, and zeroes it afterwards. */
-extern _Thread_local struct tentative_read tentative_read
-    __attribute__((tls_model("initial-exec")));
+extern thread_local struct tentative_read tentative_read __attribute__((tls_model("initial-exec")));
 
 static inline bool in_read_phase(void)
 {

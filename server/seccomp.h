@@ -1,8 +1,6 @@
 #ifndef SERVER_SECCOMP_H
 #define SERVER_SECCOMP_H
 
-#include <stdbool.h>
-
 #include "base/err.h"
 
 /* From now on no thread can make a system call that a running node has no use for: it starts no program and no process,

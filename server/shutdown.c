@@ -78,7 +78,7 @@ static bool end_process(struct server *server)
 }
 
 /* The kernel or an I/O thread still uses the memory of a closed connection, so the server cannot be freed. */
-_Noreturn static void exit_with_open_connections(void)
+[[noreturn]] static void exit_with_open_connections(void)
 {
     output_exit_now(SERVER_FAIL(EXIT_FAILED,
         "some connections did not close in time, so the node stopped without a checkpoint; nothing "

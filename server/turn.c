@@ -66,7 +66,7 @@ static void on_turn_begin(void *ctx)
 }
 
 /* Nothing that the log could not make durable may be answered: the process ends here. */
-_Noreturn static void stop_poisoned(void)
+[[noreturn]] static void stop_poisoned(void)
 {
     log_error("the WAL failed: the node stops, because further writes could be lost; check the "
               "disk (dmesg) before you start it again",
@@ -76,14 +76,14 @@ _Noreturn static void stop_poisoned(void)
         "then start again"));
 }
 
-_Noreturn static void stop_refused(const struct server *server)
+[[noreturn]] static void stop_refused(const struct server *server)
 {
     output_exit_now(
         SERVER_FAIL(EXIT_USAGE, "the cluster refuses this node: %s", node_refusal(server->node)));
 }
 
 /* What is new cannot be brought into the store, and the log would fill up. */
-_Noreturn static void stop_damaged(struct server *server)
+[[noreturn]] static void stop_damaged(struct server *server)
 {
     output_exit_now(SERVER_FAIL(EXIT_DAMAGED, "%s/db/data.mdb: a write found damaged pages; %s",
         server->config.data,
@@ -92,7 +92,7 @@ _Noreturn static void stop_damaged(struct server *server)
             : "start the node again, and the other members rebuild its data"));
 }
 
-_Noreturn static void stop_without_disk(const struct server *server)
+[[noreturn]] static void stop_without_disk(const struct server *server)
 {
     output_exit_now(SERVER_FAIL(EXIT_DURABILITY,
         "%s: the disk has failed; what was acknowledged before is safe; check the disk, then start "

@@ -1,7 +1,6 @@
 #ifndef SIM_SERIAL_H
 #define SIM_SERIAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -150,7 +150,7 @@ static void begin_read(struct collector *collector, uint32_t key)
 {
     collector->key = key;
     collector->step = COLLECTOR_READS;
-    _Static_assert((int)STREAM_MODEL_READS == SHELF_KEYS, "each key stands for one of the reads");
+    static_assert((int)STREAM_MODEL_READS == SHELF_KEYS, "each key stands for one of the reads");
     if (collector->stream != NULL) {
         stream_model_read(collector->stream, key, &collector->commands[0]);
     } else {

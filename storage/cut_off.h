@@ -1,8 +1,6 @@
 #ifndef STORAGE_CUT_OFF_H
 #define STORAGE_CUT_OFF_H
 
-#include <stdbool.h>
-
 /* Cleanup after an interrupted restore. A restore works in a temporary directory, which it locks with flock(). That is
  * beside the target or, if the target exists, inside it. From there the restore moves db/, wal/ and finally the
  * identity file. An interrupted restore leaves the temporary directory behind. */

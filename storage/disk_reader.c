@@ -25,7 +25,7 @@ enum {
     RESIDENT_BITS_MAX = 1 << 26,
 };
 
-_Static_assert((int)DISK_READS_MAX <= DIRECT_READS_MAX, "all reads may be direct");
+static_assert((int)DISK_READS_MAX <= DIRECT_READS_MAX, "all reads may be direct");
 
 static struct disk_read *read_of(struct disk_reader *reader, uint64_t number)
 {

@@ -1,8 +1,6 @@
 #ifndef STORAGE_IN_PLACE_H
 #define STORAGE_IN_PLACE_H
 
-#include <stdbool.h>
-
 /* A node survives a full disk because it overwrites blocks that it already has. Btrfs needs new blocks for that, unless
  * the file has the attribute NOCOW. Only an empty file can get it, and a new file inherits it from its directory. */
 

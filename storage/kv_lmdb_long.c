@@ -25,7 +25,7 @@ enum {
     FRONT = PLACE + KIN + KEY_DIGEST,
     PIECE_NAME_MAX = FRONT + KEY_PIECE + 1,
 };
-_Static_assert((int)PIECE_NAME_MAX <= LMDB_KEY_MAX, "it is a key of LMDB");
+static_assert((int)PIECE_NAME_MAX <= LMDB_KEY_MAX, "it is a key of LMDB");
 
 enum err lmdb_long_setup(void)
 {

@@ -5,7 +5,7 @@
 /* lmdb_pages.c reads and writes LMDB's pages itself. They change with 0.9.90, the preview of 1.0. */
 enum { FIRST_UNUSABLE = MDB_VERINT(0, 9, 90) };
 
-_Static_assert(MDB_VERSION_FULL < FIRST_UNUSABLE, "Duramen needs LMDB 0.9, not LMDB 1.0");
+static_assert(MDB_VERSION_FULL < FIRST_UNUSABLE, "Duramen needs LMDB 0.9, not LMDB 1.0");
 
 const char *lmdb_version_if_unusable(void)
 {

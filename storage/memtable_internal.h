@@ -99,7 +99,7 @@ struct inner {
     struct node node;
     struct node *children[FANOUT + 1];
 };
-_Static_assert(offsetof(struct node, prefixes) == 64, "prefixes start a cache line");
+static_assert(offsetof(struct node, prefixes) == 64, "prefixes start a cache line");
 
 struct tree {
     struct node *root;

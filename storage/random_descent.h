@@ -1,8 +1,6 @@
 #ifndef STORAGE_RANDOM_DESCENT_H
 #define STORAGE_RANDOM_DESCENT_H
 
-#include <stdbool.h>
-
 #include "base/prng.h"
 
 /* Picks a key of a B-tree uniformly, although its nodes have no counts (Olken and Rotem, 1989). Each node is taken to

@@ -1,7 +1,6 @@
 #ifndef TESTS_TEMP_FOLDER_H
 #define TESTS_TEMP_FOLDER_H
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 

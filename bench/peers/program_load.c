@@ -1,6 +1,5 @@
 #define _GNU_SOURCE
 #include <hiredis/hiredis.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -42,7 +41,7 @@ struct work {
 static char limiter_sha[41];
 static uint64_t latencies[LATENCIES_MAX], done, received;
 
-static _Noreturn void fail(const char *what)
+[[noreturn]] static void fail(const char *what)
 {
     fprintf(stderr, "program_load: %s\n", what);
     exit(1);

@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <netinet/tcp.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -65,7 +64,7 @@ static struct client clients[CLIENTS_MAX];
 static struct pollfd sockets[CLIENTS_MAX];
 static uint64_t begun, turns, empty_replies, traffic;
 
-static _Noreturn void fail(const char *what)
+[[noreturn]] static void fail(const char *what)
 {
     fprintf(stderr, "%s\n", what);
     exit(1);

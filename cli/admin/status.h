@@ -2,7 +2,6 @@
 #define CLI_ADMIN_STATUS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 /* Prints a node's /status for people. Sanitise it with status_make_printable() first. */
 

@@ -81,7 +81,7 @@ int backup_finish(struct backup_input *input, const char *path, const char *name
     }
     /* what one node has by itself may be old */
     bool recorded = !input->operator.local && !input->operator.salvage &&
-                     record_success(&input->operator, info);
+        record_success(&input->operator, info);
     int code = output_json() ? print_json(name, info, removed, kept, recorded) : CLI_DONE;
     fflush(stdout);
     return code;

@@ -392,7 +392,7 @@ static void sleep_until(uint64_t due_ms)
 
 /* Rounds begin at multiples of --every from the first; one that is missed is not made up for. After a round without a
  * file the next comes sooner. */
-static _Noreturn void run_rounds(struct series *series)
+[[noreturn]] static void run_rounds(struct series *series)
 {
     uint64_t first_ms = uptime_ms(), every_ms = series->input->every_ms, retry_ms = RETRY_MS;
     output_begin_stream();

@@ -83,7 +83,7 @@ static bool stall(struct shipper *self, const char *code, const char *why)
 
 /* ---- full backups ---- */
 
-static _Noreturn void run_child(struct shipper *self, pid_t parent)
+[[noreturn]] static void run_child(struct shipper *self, pid_t parent)
 {
     backup_stop_catch(true);
     if (prctl(PR_SET_PDEATHSIG, SIGTERM) != 0 || getppid() != parent) _exit(CLI_DONE);

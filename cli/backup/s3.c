@@ -61,8 +61,8 @@ struct s3_request {
     char code[64], etag[128], range[80];
 };
 
-static _Thread_local CURL *curl;
-static _Thread_local char reason[400];
+static thread_local CURL *curl;
+static thread_local char reason[400];
 static json_t *shown_versions; /* by URL: [id, size] */
 
 enum err s3_fail(enum err err, const char *format, ...)

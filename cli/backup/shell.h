@@ -1,7 +1,6 @@
 #ifndef CLI_BACKUP_SHELL_H
 #define CLI_BACKUP_SHELL_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* An operator's shell command. It has its own process group, no input, and a time limit. */

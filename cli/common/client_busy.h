@@ -1,8 +1,6 @@
 #ifndef CLI_COMMON_CLIENT_BUSY_H
 #define CLI_COMMON_CLIENT_BUSY_H
 
-#include <stdbool.h>
-
 /* To a subcommand, a member's long command is only a wait. A request that gets -BUSY has not run, and is sent again.
  * A node that is silent tells a probe whether it or another member is busy. No timeout counts either wait.
  *

@@ -220,7 +220,7 @@ static void wait_for(struct watch *watch, bool all)
 }
 
 /* A command that ends by itself may leave others behind, as it always could. If it was ended, they have to go, too. */
-static _Noreturn void guard_command(struct watch *watch)
+[[noreturn]] static void guard_command(struct watch *watch)
 {
     wait_for(watch, false);
     if (watch->asked || watch->signalled || WIFSIGNALED(watch->guard->status)) {
@@ -237,7 +237,7 @@ static _Noreturn void guard_command(struct watch *watch)
 
 /* ---- the start ---- */
 
-static _Noreturn void run_command(
+[[noreturn]] static void run_command(
     const struct guard *guard, char **command, pid_t parent, const sigset_t *mask)
 {
     setpgid(0, guard->group);
@@ -251,7 +251,7 @@ static _Noreturn void run_command(
     _exit(code);
 }
 
-static _Noreturn void run_guard(
+[[noreturn]] static void run_guard(
     struct guard *guard, char **command, pid_t caller, const sigset_t *mask)
 {
     struct watch watch = {.guard = guard};

@@ -2,7 +2,6 @@
 #define CLI_COMMON_GUARD_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Runs a child command that must not outlive a deadline, such as the end of a lease.

@@ -1,7 +1,6 @@
 #ifndef CLI_COMMON_LAYOUT_H
 #define CLI_COMMON_LAYOUT_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 /* Tables and sentences on standard output, fitted to the width of the terminal. Output that goes to a pipe or a file

@@ -15,7 +15,7 @@
 /* duramen top: a round of questions, a frame, a pause. Keys and signals are heard all the while. */
 
 enum { INTERVAL_MAX_MS = 60000, PLAIN_COLUMNS = 120 };
-_Static_assert(INTERVAL_MAX_MS < ACTIVITY_LASTS_S * 1000, "nodes go on counting between frames");
+static_assert(INTERVAL_MAX_MS < ACTIVITY_LASTS_S * 1000, "nodes go on counting between frames");
 
 struct top_input {
     struct operator_input operator; /* first */

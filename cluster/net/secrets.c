@@ -17,7 +17,7 @@ static const char *const words[] = {
 static const char hex_suffix[] = "-hex";
 
 enum { WRAP_NONCE_SIZE = crypto_secretbox_NONCEBYTES, WRAP_SIZE = SECRET_WRAPPED_MAX - SECRET_MAX };
-_Static_assert(WRAP_SIZE == WRAP_NONCE_SIZE + crypto_secretbox_MACBYTES, "nonce and tag");
+static_assert(WRAP_SIZE == WRAP_NONCE_SIZE + crypto_secretbox_MACBYTES, "nonce and tag");
 
 struct secrets *secrets_new(void)
 {

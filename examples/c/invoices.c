@@ -1,7 +1,6 @@
 #define _GNU_SOURCE
 #include <hiredis/hiredis.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

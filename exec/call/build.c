@@ -36,7 +36,7 @@ enum stage { STAGE_NEW, STAGE_RUNNING, STAGE_READY, STAGE_OUTDATED, STAGE_FAILED
 
 /* What a slice changes; it is restored if the slice is aborted. */
 struct position {
-    _Alignas(uint64_t) uint8_t state[BUILD_STATE_SIZE];
+    alignas(uint64_t) uint8_t state[BUILD_STATE_SIZE];
     uint16_t range; /* of the result */
     bool finished, keeps_memory;
 };

@@ -33,7 +33,7 @@ enum {
     PURGE_STEPS_MIN = 1024, /* for each time, beside its share of a slice */
     HELD_MS = 100, /* a chore waits so long for a build that reads its collection */
 };
-_Static_assert(
+static_assert(
     (int)FIELD_EXPIRY_KEY_SIZE != (int)PART_KEY_SIZE, "chores differ by the sizes of their keys");
 
 static uint16_t part_bucket(const struct part_store *parts)

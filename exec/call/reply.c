@@ -1,4 +1,5 @@
 #include <ctype.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/check.h"
@@ -53,7 +54,7 @@ bool expiry_argument(struct call *call, struct bytes amount, uint32_t unit, int6
     bool fits = when > 0 && !((unit & EXPIRY_SECONDS) != 0 && when > INT64_MAX / 1000);
     if (fits && (unit & EXPIRY_SECONDS) != 0) when *= 1000;
     if (fits && (unit & EXPIRY_ABSOLUTE) == 0) {
-        fits = !__builtin_add_overflow(when, node_now_ms(call->node), &when);
+        fits = !ckd_add(&when, when, node_now_ms(call->node));
     }
     if (!fits) return reply_error(call, "invalid expire time in '%s' command", call->command->name);
     *expires_ms_out = when;

@@ -33,7 +33,7 @@ enum {
     WASTED_NS = 50000,
     SKIPPED_PHASES = 16,
 };
-_Static_assert(PHASE_NS + COMMAND_NS_MAX < NODE_KEEPALIVE_MS * MILLISECOND, "see PHASE_NS");
+static_assert(PHASE_NS + COMMAND_NS_MAX < NODE_KEEPALIVE_MS * MILLISECOND, "see PHASE_NS");
 
 struct phase_read {
     const struct command *command;
@@ -83,7 +83,7 @@ struct read_phases {
 };
 
 /* op_host.answer_max() has only the context of the front end. */
-static _Thread_local uint64_t thread_reply_limit;
+static thread_local uint64_t thread_reply_limit;
 
 static uint64_t phase_answer_max(void *ctx)
 {

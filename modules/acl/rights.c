@@ -8,7 +8,7 @@
 
 /* A selector must allow the command, its bucket, and each key or channel that the specs of its row select. */
 
-_Static_assert(
+static_assert(
     (int)ACCESS_READ == ACL_READ && (int)ACCESS_WRITE == ACL_WRITE, "see permission_for()");
 
 #define ALL bytes_of_text("*")
@@ -287,7 +287,7 @@ struct bytes rights_owner(const struct op_client *client)
 
 bool rights_scope_id(const struct op_client *client, struct bytes id, uint8_t out[SCOPED_ID_SIZE])
 {
-    _Static_assert((int)SCOPED_ID_SIZE == ACL_DIGEST_SIZE, "an id is scoped with one digest");
+    static_assert((int)SCOPED_ID_SIZE == ACL_DIGEST_SIZE, "an id is scoped with one digest");
     struct bytes owner = rights_owner(client);
     if (owner.size == 0) return false;
     struct acl_digest both[] = {acl_digest_of(owner), acl_digest_of(id)};

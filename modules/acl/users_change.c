@@ -271,7 +271,7 @@ static bool put_queued(struct call *call, struct buffer *body, const struct queu
 /* False: an error is answered. */
 static bool may_exec(struct call *call)
 {
-    _Static_assert(USERS_MAX == 10000 && USERS_BYTES_MAX == 8 << 20, "as the text says");
+    static_assert(USERS_MAX == 10000 && USERS_BYTES_MAX == 8 << 20, "as the text says");
     const struct op_client *client = call->client;
     uint64_t names = 0;
     QUEUE_EACH (client, one)

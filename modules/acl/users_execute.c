@@ -173,7 +173,7 @@ static enum err apply(struct work *work, enum users_ask what, struct codec_reade
 
 static bool fail(struct node_execution *execution, const struct work *work, enum err err)
 {
-    _Static_assert(USERS_MAX == 10000 && USERS_BYTES_MAX == 8 << 20, "as the text says");
+    static_assert(USERS_MAX == 10000 && USERS_BYTES_MAX == 8 << 20, "as the text says");
     if (err == ERR_INVALID) {
         return execution_fail(execution, ANSWER_WRONG,
             work->error[0] != '\0' ? work->error

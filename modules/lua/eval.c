@@ -1,4 +1,3 @@
-
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/progress.h"
@@ -240,7 +239,7 @@ static bool run_command(
 /* The bit for the first word of the error that begins at `mark`. */
 static uint64_t error_bit(const struct answer *answer, size_t mark)
 {
-    _Static_assert(ANSWER_ERROR_LAST < 64, "each has a bit");
+    static_assert(ANSWER_ERROR_LAST < 64, "each has a bit");
     struct bytes text, written = bytes_skip(buffer_view(answer->out), mark);
     return UINT64_C(1) << answer_error_in(written, &text);
 }

@@ -9,7 +9,7 @@
 
 /* The rows of MIGRATION, and its small subcommands. COMMAND_CATALOG routes a command to the record's range. */
 
-_Static_assert((int)SHARED_RANGE == (int)CATALOG_RANGE && SHARED_SLOT == 0,
+static_assert((int)SHARED_RANGE == (int)CATALOG_RANGE && SHARED_SLOT == 0,
     "one range has the record, the functions and the gathered buckets");
 
 #define REQUEST_KEY "request"

@@ -2,7 +2,6 @@
 #include "server/config/machine.h"
 
 #include <inttypes.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>

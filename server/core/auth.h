@@ -1,8 +1,6 @@
 #ifndef SERVER_CORE_AUTH_H
 #define SERVER_CORE_AUTH_H
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 #include "base/err.h"
 

@@ -1,7 +1,6 @@
 #include "server/core/heap.h"
 
 #include <malloc.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <unistd.h>
 

@@ -1,7 +1,6 @@
 #ifndef SERVER_CORE_SHARE_H
 #define SERVER_CORE_SHARE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* A connection's share of the loop (docs/decisions/0023-who-pays-for-what.md).

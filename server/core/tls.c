@@ -7,7 +7,7 @@
 #include "base/hash.h"
 #include "base/units.h"
 
-_Static_assert((int)TLS_PARTS == NODE_TLS_PARTS, "a member tells the date of each part");
+static_assert((int)TLS_PARTS == NODE_TLS_PARTS, "a member tells the date of each part");
 
 unsigned server_tls_untimely(const struct server_config *config, const struct clock *clock,
     const struct tls_context *context, unsigned parts, char detail[SERVER_TLS_DETAIL_MAX])

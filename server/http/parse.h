@@ -1,8 +1,6 @@
 #ifndef SERVER_HTTP_PARSE_H
 #define SERVER_HTTP_PARSE_H
 
-#include <stdbool.h>
-
 #include "base/buffer.h"
 #include "base/bytes.h"
 #include "base/err.h"

@@ -72,7 +72,7 @@ struct event {
 
 struct inbox {
     size_t size, delivered;
-    _Alignas(struct event) uint8_t at[INBOX_SIZE];
+    alignas(struct event) uint8_t at[INBOX_SIZE];
 };
 
 struct io_thread {
@@ -100,7 +100,7 @@ struct io_thread {
 static size_t event_size(const struct event *event)
 {
     size_t data = event->kind == EVENT_DATA ? event->scanned * sizeof(uint32_t) + event->size : 0;
-    return round_up(sizeof *event + data, _Alignof(struct event));
+    return round_up(sizeof *event + data, alignof(struct event));
 }
 
 static void add_orders(struct loop_remote *remote, enum stage stage, uint32_t bits)
@@ -441,7 +441,7 @@ void io_threads_deliver(struct loop *loop)
 /* `set` has a bit for each thread. */
 static void wake_threads(struct loop *loop, uint64_t set)
 {
-    _Static_assert(IO_THREADS_MAX <= 64, "a bit for each");
+    static_assert(IO_THREADS_MAX <= 64, "a bit for each");
     if (set == 0) return;
     struct io_thread *first = &loop->io_threads[__builtin_ctzll(set)];
     if ((set & (set - 1)) != 0) {

@@ -1,7 +1,6 @@
 #ifndef SERVER_OBSERVE_DIAGNOSIS_H
 #define SERVER_OBSERVE_DIAGNOSIS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Derives the cluster's health status (*verdict*) from facts about members and ranges. Pure. Fill in a struct

@@ -50,7 +50,7 @@ static const struct {
     {"zset-max-listpack-entries", FIELD(op.encodings.zset_entries)},
     {"zset-max-listpack-value", FIELD(op.encodings.zset_value)},
 };
-_Static_assert(sizeof settings == SHARED_SETTINGS * sizeof *settings, "each has a version");
+static_assert(sizeof settings == SHARED_SETTINGS * sizeof *settings, "each has a version");
 
 static bool has_others(const struct server *server)
 {

@@ -150,7 +150,7 @@ static void describe_member(struct verdict_watch *watch, uint32_t index, uint64_
     }
 }
 
-_Static_assert((int)DIAGNOSIS_TLS_PARTS == NODE_TLS_PARTS, "the verdict knows each part");
+static_assert((int)DIAGNOSIS_TLS_PARTS == NODE_TLS_PARTS, "the verdict knows each part");
 
 static void describe_certificates(struct verdict_watch *watch, const struct server *server)
 {

@@ -1,4 +1,3 @@
-
 #include "server/redis/command.h"
 
 /* LATENCY: the commands of this node's clients that have run for latency-monitor-threshold or longer, and how long all

@@ -1,4 +1,3 @@
-
 #include "base/escape.h"
 #include "exec/call/redact.h"
 #include "exec/call/waiter.h"

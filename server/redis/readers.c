@@ -8,7 +8,7 @@
  * stop one of them in the middle of a job. */
 enum err readers_open(struct server *server)
 {
-    _Static_assert(IO_THREADS_MAX < (int)READ_PHASE_THREADS_MAX, "the loop takes part too");
+    static_assert(IO_THREADS_MAX < (int)READ_PHASE_THREADS_MAX, "the loop takes part too");
     uint64_t least_us = server->config.read_phase_us;
     uint32_t threads = 1 + io_threads_count(server->loop);
     if (least_us != 0 && threads > server->config.whole_cpus) threads = server->config.whole_cpus;

@@ -23,8 +23,8 @@ enum { HEAD_SIZE_AT = 8, HEAD_CRC_AT = 12 };
 /* Argon2id, for keys that somebody has thought up; the numbers are part of the format */
 enum { PASSES = 3, MEMORY = 8 << 20 };
 
-_Static_assert(ENCRYPTION_CHUNK_EXTRA == ENCRYPTION_CHUNK_HEAD + STREAM(ABYTES), "a chunk's size");
-_Static_assert(CHECK_AT - SALT_AT == crypto_pwhash_argon2id_SALTBYTES, "the salt's place");
+static_assert(ENCRYPTION_CHUNK_EXTRA == ENCRYPTION_CHUNK_HEAD + STREAM(ABYTES), "a chunk's size");
+static_assert(CHECK_AT - SALT_AT == crypto_pwhash_argon2id_SALTBYTES, "the salt's place");
 
 static const char magic[8] = {'D', 'U', 'R', 'A', 'B', 'K', 'U', 'P'};
 
@@ -104,7 +104,7 @@ static bool derive(const uint8_t key[32], struct encryption_memo *memo, const ui
     struct file_key *derived_out)
 {
     struct encryption_memo own = {0};
-    _Static_assert(sizeof own.derived == sizeof *derived_out, "the memo has a file's key");
+    static_assert(sizeof own.derived == sizeof *derived_out, "the memo has a file's key");
     if (memo == NULL) memo = &own;
     if (!memo->is_set || memcmp(memo->salt, header + SALT_AT, sizeof memo->salt) != 0 ||
         sodium_memcmp(memo->from, key, sizeof memo->from) != 0) {

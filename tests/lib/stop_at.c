@@ -5,7 +5,6 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -64,7 +63,7 @@ static bool step(int fd, bool takes_room)
 
 /* NOLINTBEGIN(readability-inconsistent-declaration-parameter-name): the system calls them otherwise */
 
-#define REAL(name) ((__typeof__(&(name)))dlsym(RTLD_NEXT, #name))
+#define REAL(name) ((typeof(&(name)))dlsym(RTLD_NEXT, #name))
 
 static mode_t mode_of(int flags, va_list rest)
 {

@@ -110,7 +110,7 @@ static void delete(unsigned number)
 static void delete_most(void)
 {
     for (unsigned number = 0; number < KEYS; number++) {
-        if (sizes[number] != 0 && prng_below(&prng, 8) != 0) delete (number);
+        if (sizes[number] != 0 && prng_below(&prng, 8) != 0) delete(number);
     }
 }
 
@@ -263,7 +263,7 @@ Test(full_disk, deletions_free_space_although_their_keys_are_in_runs, .timeout =
         cr_assert_lt(number + 1, KEYS);
     engine_stats(store.engine, &before);
     for (unsigned number = 0; number < KEYS / 2; number++)
-        delete (number);
+        delete(number);
     expect_writes("deletes");
     harness_checkpoint(&store);
     compact();

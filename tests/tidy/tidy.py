@@ -126,7 +126,7 @@ THIRD_PARTY = {
 }
 SYSTEM = set(
     "wchar semaphore ctype dirent dlfcn errno fcntl ftw inttypes libgen limits linux/aio_abi linux/falloc linux/fs linux/futex linux/io_uring linux/magic linux/stat locale "
-    "float malloc math netdb poll pthread sched signal spawn stdalign stdarg stdatomic stdbool stddef stdint stdio stdlib "
+    "float malloc math netdb poll pthread sched signal spawn stdarg stdatomic stdbool stdckdint stddef stdint stdio stdlib "
     "string strings termios time ucontext unistd cpuid arm_neon immintrin nmmintrin x86intrin setjmp sysexits getopt "
     "grp pwd syslog asm/termbits linux/capability arpa/inet net/if netinet/in netinet/ip netinet/tcp "
     "sys/epoll sys/eventfd sys/file sys/ioctl sys/mman sys/mount sys/prctl sys/random sys/resource sys/select sys/signalfd "

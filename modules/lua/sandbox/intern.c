@@ -40,7 +40,7 @@ struct lua_thread {
     struct lua_shared *shared;
 };
 
-_Static_assert(sizeof(struct lua_string) % _Alignof(LUAI_USER_ALIGNMENT_T) == 0 &&
+static_assert(sizeof(struct lua_string) % alignof(LUAI_USER_ALIGNMENT_T) == 0 &&
         sizeof(struct lua_string) == offsetof(struct lua_string, bytes),
     "Lua expects the bytes of a string right behind its aligned header");
 

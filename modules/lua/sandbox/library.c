@@ -74,7 +74,7 @@ static const char *called_as(lua_State *lua)
     return lua_tostring(lua, lua_upvalueindex(1));
 }
 
-static _Noreturn void complain(lua_State *lua, const char *format)
+[[noreturn]] static void complain(lua_State *lua, const char *format)
 {
     redis_raise(lua, lua_pushfstring(lua, format, called_as(lua)));
 }

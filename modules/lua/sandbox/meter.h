@@ -51,7 +51,7 @@ void meter_switch(struct meter *meter, lua_State *thread, lua_State *resumer);
 uint64_t meter_elapsed_ns(const struct meter *meter);
 
 /* Raises the error for `end`, or for an earlier end if there is one. */
-_Noreturn void meter_raise(struct meter *meter, enum meter_end end);
+[[noreturn]] void meter_raise(struct meter *meter, enum meter_end end);
 /* Raises the end if a limit is passed. */
 void meter_look(struct meter *meter);
 

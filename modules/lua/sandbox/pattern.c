@@ -5,6 +5,7 @@
  * a pattern ends at its first NUL, and what is wrong with it is noticed only when matching gets there. */
 #define _GNU_SOURCE
 #include <ctype.h>
+#include <stdckdint.h>
 
 #include "base/progress.h"
 #include "modules/lua/sandbox/script_internal.h"
@@ -418,7 +419,7 @@ static int pattern_rep(lua_State *lua)
     struct bytes text = bytes_argument(lua, 1);
     lua_Integer count = luaL_checkinteger(lua, 2);
     size_t size = 0;
-    if (count > 0 && __builtin_mul_overflow(text.size, (size_t)count, &size)) size = SIZE_MAX;
+    if (count > 0 && ckd_mul(&size, text.size, (size_t)count)) size = SIZE_MAX;
     scratch_begin(interpreter);
     uint8_t *at = scratch_extend(interpreter, size);
     if (size > 0) memcpy(at, text.at, text.size);

@@ -143,7 +143,7 @@ struct bytes brackets_rewrite(struct interpreter *interpreter, struct bytes text
 int number_call_former(lua_State *lua);
 
 /* redis.c: raises {err = "ERR text"}. */
-_Noreturn void redis_raise(lua_State *lua, const char *text);
+[[noreturn]] void redis_raise(lua_State *lua, const char *text);
 
 /* ---- convert.c ---- */
 

@@ -1,8 +1,6 @@
 #ifndef MODULES_QUOTA_LEDGER_HEAT_H
 #define MODULES_QUOTA_LEDGER_HEAT_H
 
-#include <stdbool.h>
-
 #include "base/err.h"
 #include "base/prng.h"
 
