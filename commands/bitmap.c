@@ -1,3 +1,5 @@
+#include <stdckdint.h>
+
 #include "base/bits.h"
 #include "base/check.h"
 #include "commands/families.h"
@@ -456,7 +458,7 @@ static bool field_next(const struct field *field, int64_t old, int64_t *next_out
     int64_t most = INT64_MAX >> (63 + field->is_signed - field->width);
     int64_t least = field->is_signed ? -most - 1 : 0;
     int64_t next;
-    bool beyond = __builtin_add_overflow(field->verb == FIELD_SET ? 0 : old, field->amount, &next);
+    bool beyond = ckd_add(&next, field->verb == FIELD_SET ? 0 : old, field->amount);
     bool fits = !beyond && next >= least && next <= most;
     *next_out = old;
     if (!fits && field->overflow == OVERFLOW_FAIL) return false;

@@ -1,3 +1,5 @@
+#include <stdckdint.h>
+
 #include "cluster/node/level.h"
 #include "commands/families.h"
 #include "exec/call/collections.h"
@@ -140,7 +142,7 @@ static void run_restore(struct call *call)
             call, call->argv[2], INT64_MAX, "Invalid TTL value, must be >= 0", &expires_ms))
         return;
     if (expires_ms != 0 && !request.absolute &&
-        __builtin_add_overflow(expires_ms, node_now_ms(call->node), &expires_ms))
+        ckd_add(&expires_ms, expires_ms, node_now_ms(call->node)))
         expires_ms = INT64_MAX;
     enum err err = rdb_open(call->argv[3], &payload);
     if (err == ERR_UNSUPPORTED) {

@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -33,7 +34,7 @@ bool float_argument(struct call *call, struct bytes argument, long double *numbe
 struct bytes increment_integer(
     struct call *call, int64_t *number, int64_t amount, char text[INTEGER_TEXT_MAX])
 {
-    if (__builtin_add_overflow(*number, amount, number)) {
+    if (ckd_add(number, *number, amount)) {
         reply_error(call, "increment or decrement would overflow");
         return (struct bytes){0};
     }

@@ -1,5 +1,6 @@
 #include <float.h>
 #include <math.h>
+#include <stdckdint.h>
 
 #include "base/decimal.h"
 #include "commands/expiry.h"
@@ -119,12 +120,11 @@ static bool add_integer(struct call *call, const struct increx *request, const s
     char text[INTEGER_TEXT_MAX];
     int64_t number = 0, sum, applied = 0;
     if (old != NULL && !integer_argument(call, old->bytes, &number)) return false;
-    bool overflows = __builtin_add_overflow(number, request->integer, &sum);
+    bool overflows = ckd_add(&sum, number, request->integer);
     bool above = overflows ? request->integer > 0 : sum > bounds[UPPER];
     bool outside = overflows || above || sum < bounds[LOWER];
     if (outside) sum = request->saturates ? bounds[above ? UPPER : LOWER] : number;
-    if (__builtin_sub_overflow(sum, number, &applied))
-        return refuse(call, "applied increment would overflow");
+    if (ckd_sub(&applied, sum, number)) return refuse(call, "applied increment would overflow");
     if ((!outside || request->saturates) &&
         !store(call, request, old, bytes_of(text, decimal_signed(sum, text))))
         return false;

@@ -1,3 +1,5 @@
+#include <stdckdint.h>
+
 #include "base/progress.h"
 #include "commands/families.h"
 #include "exec/call/collections.h"
@@ -76,8 +78,8 @@ static void fill_rows(struct lcs *lcs, uint64_t *places)
         bool carry = false;
         for (size_t k = 0; k < words; k++) {
             uint64_t old = above == NULL ? UINT64_MAX : above[k], sum;
-            bool carries = __builtin_add_overflow(old, old & equal[k], &sum);
-            carry = __builtin_add_overflow(sum, (uint64_t)carry, &sum) || carries;
+            bool carries = ckd_add(&sum, old, old & equal[k]);
+            carry = ckd_add(&sum, sum, (uint64_t)carry) || carries;
             row[k] = sum | (old & ~equal[k]);
         }
         lcs->length += carry; /* it leaves a row that has one step more than the one above */

@@ -18,7 +18,7 @@ struct progress {
     uint64_t width, taken; /* of the runs that are merged; rows taken from the left one */
     struct combination *combination; /* what the first slice has found out about its inputs */
 };
-_Static_assert(sizeof(struct progress) <= BUILD_STATE_SIZE, "it is the state of a build");
+static_assert(sizeof(struct progress) <= BUILD_STATE_SIZE, "it is the state of a build");
 
 /* Continues a walk in the order of members, or for a list from its front. */
 void progress_walk(struct progress *progress, struct collection *collection);

@@ -183,7 +183,7 @@ struct trimming {
     uint64_t groups; /* that DELREF has finished with */
     struct stream_id next;
 };
-_Static_assert(sizeof(struct trimming) <= BUILD_STATE_SIZE, "it is the state of a build");
+static_assert(sizeof(struct trimming) <= BUILD_STATE_SIZE, "it is the state of a build");
 
 /* Entries that have to stay are passed over, but not for ever: every XADD would pay for them. A replayed trim
  * goes as far as its source did. */
@@ -321,7 +321,7 @@ static bool choose_id(struct call *call, struct stream_id last, struct new_id *n
     if (new->kind == ID_ANY) new->id.ms = (uint64_t)node_now_ms(call->node);
     if (stream_id_compare(new->id, last) > 0) return true;
     if (new->kind == ID_ANY ||
-        (new->kind == ID_OF_MS &&new->id.ms == last.ms &&next.ms == last.ms)) {
+        (new->kind == ID_OF_MS && new->id.ms == last.ms && next.ms == last.ms)) {
         new->id = next;
         return true;
     }

@@ -431,7 +431,7 @@ static void run_stage(struct call *call, const struct combination *all, struct p
     bool ended = stage == GATHER || stage == DROP ? walk_inputs(call, all, progress)
         : stage == SORT_MEMBERS                   ? progress_sort(call, progress, compare_members)
         : stage == MERGE                          ? merge_rows(call, all, progress)
-        : stage == SORT_SCORES                    ? progress_sort(call, progress, compare_scored)
+        : stage == SORT_SCORES ? progress_sort(call, progress, compare_scored)
                                : all->outcome != STORED || store_rows(call, all, progress);
     if (ended) progress_advance(progress);
     if (progress->stage == end) build_finish(call, all->outcome == ANSWERED);

@@ -22,7 +22,7 @@ enum {
 
 /* Zero-initialised it is empty. */
 struct hll {
-    _Alignas(64) uint8_t registers[HLL_REGISTERS];
+    alignas(64) uint8_t registers[HLL_REGISTERS];
     bool dense; /* write the dense encoding, however few registers are used */
 };
 

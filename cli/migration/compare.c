@@ -46,7 +46,7 @@ static const struct type_queries {
     [TYPE_JSON] = {.size = {"JSON.ARRLEN", "$", IN_ORDER}, .whole = {"JSON.GET", "", AS_JSON}},
     [TYPE_BLOOM] = {.size = {"BF.DEBUG", "", IN_ORDER}},
 };
-_Static_assert(sizeof types / sizeof *types == TYPE_COUNT, "each type has a row");
+static_assert(sizeof types / sizeof *types == TYPE_COUNT, "each type has a row");
 static const struct type_queries *const strings = &types[TYPE_STRING],
                                         *const streams = &types[TYPE_STREAM],
                                         *const hashes = &types[TYPE_HASH],

@@ -73,7 +73,7 @@ static bool export_to(struct download *self, struct export_input *input, int fd)
         return cli_complain("an RDB file is binary and would garble the terminal; give --out FILE");
     self->fd = fd;
     if ((self->conversion = export_open(&config)) == NULL) return cli_complain("out of memory");
-    if (operator_try(&input->operator, & request) == OK) {
+    if (operator_try(&input->operator, &request) == OK) {
         self->failure = export_finish(self->conversion, &self->keys);
     } else if (self->failure == NULL) {
         self->failure = request.detail;
@@ -92,7 +92,7 @@ static bool export_to(struct download *self, struct export_input *input, int fd)
 bool export_for_import(const struct operator_input *access, int fd)
 {
     struct export_input input = {
-        .operator= * access, .target = RDB_FOR_REDIS_8, .is_for_import = true};
+        .operator = *access, .target = RDB_FOR_REDIS_8, .is_for_import = true};
     input.operator.out = cli_temporary_folder();
     return export_to(&(struct download){0}, &input, fd);
 }

@@ -22,7 +22,7 @@ static int remove_entry(const char *path, const struct stat *status, int kind, s
 }
 
 /* Runs the node until standard input ends. The user's DURAMEN_ variables must not reach it. */
-static _Noreturn void keep(const char *password, uint64_t databases)
+[[noreturn]] static void keep(const char *password, uint64_t databases)
 {
     char folder[PATH_MAX], secret[CLI_PASSWORD_SIZE + 32], byte;
     struct figure count = figure_of(databases);

@@ -22,7 +22,7 @@ enum {
     NODE_COST = 8,
     CREDIT_MAX = 1024 * NODE_COST,
 };
-_Static_assert(SHARED_MAX + HEAD_BYTES <= PREFIX_SIZE, "a page has these bytes of a long key");
+static_assert(SHARED_MAX + HEAD_BYTES <= PREFIX_SIZE, "a page has these bytes of a long key");
 
 struct hint_node {
     uint8_t height, count, shared_size;

@@ -15,7 +15,7 @@
  * as it is. So a tag without a field means nothing, and fields without a tag come last. */
 
 enum { TAG = sizeof(uint32_t), NOTE_MAX = TAG + ORDER_FIELDS_MAX * TAG, SEEDS_TRIED = 8 };
-_Static_assert(sizeof(wchar_t) == TAG, "wmemchr() searches the tags");
+static_assert(sizeof(wchar_t) == TAG, "wmemchr() searches the tags");
 
 static uint32_t tag_of(const uint8_t *note, struct bytes field)
 {

@@ -18,7 +18,7 @@ enum {
     TRIPLE_SIZE = 3,
     SPARSE_MAX = 7 * TRIPLE_SIZE,
 };
-_Static_assert(PAGED_STRING_MAX <= (uint64_t)CHUNK_SIZE << 8 * NUMBER_SIZE, "chunks have numbers");
+static_assert(PAGED_STRING_MAX <= (uint64_t)CHUNK_SIZE << 8 * NUMBER_SIZE, "chunks have numbers");
 
 uint64_t paged_string_size(const struct collection *string)
 {

@@ -1,4 +1,3 @@
-#include <stdalign.h>
 #include <stdlib.h>
 
 #include "base/progress.h"

@@ -1,4 +1,5 @@
 #include <math.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "base/decimal.h"
@@ -139,8 +140,8 @@ bool json_number_read(struct bytes text, struct json_number *out)
             point = end;
             continue;
         }
-        overflows |= __builtin_mul_overflow(digits, 10, &digits);
-        overflows |= __builtin_add_overflow(digits, text.at[end] - '0', &digits);
+        overflows |= ckd_mul(&digits, digits, 10);
+        overflows |= ckd_add(&digits, digits, text.at[end] - '0');
     }
     int64_t exponent =
         exponent_of(bytes_skip(text, end)) - (int64_t)(point > 0 ? end - point - 1 : 0);

@@ -50,8 +50,7 @@ bool rdb_is_file(struct bytes start)
         bytes_have_prefix(start, bytes_of_text("VALKEY"));
 }
 
-struct template
-{
+struct template {
     struct table_link by_id;
     struct template *older;
     uint64_t id;

@@ -113,7 +113,7 @@ static void end_node(struct rdb_writer *writer, struct node *node)
 {
     struct buffer *out = writer->out;
     enum { COUNTS_SIZE = 4 };
-    _Static_assert(NODE_ENTRIES < 0x80, "each count is a byte, and one for the way back");
+    static_assert(NODE_ENTRIES < 0x80, "each count is a byte, and one for the way back");
     struct bytes bytes = buffer_view(&node->bytes);
     uint64_t size = LISTPACK_HEADER + COUNTS_SIZE + bytes.size + 1, strings = 2 + node->strings;
     writer_length(out, RAW_ID_SIZE);
