@@ -89,7 +89,7 @@ static void remove_noted(struct expiring *expiring)
 
 static void remove_some(struct node *node, uint64_t started_ns)
 {
-    static _Thread_local struct expiring expiring;
+    static thread_local struct expiring expiring;
     node->expiry.urgent = false;
     size_t each = effect_size(ENGINE_EXPIRED_KEY, 0);
     size_t most = wal_record_size_max(engine_wal(node->host.engine)) / 2 / each;

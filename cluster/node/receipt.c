@@ -22,7 +22,7 @@ enum {
     SHORT_MAX = 512, /* bytes of a reply that stays */
     LONG_KEPT_MS = 10 * 60 * 1000,
 };
-_Static_assert(EFFECT_HEADER + KEY_SIZE + HEAD_SIZE + SHORT_MAX + 7 + TXN_PART_HEAD <= RECEIPT_ROOM,
+static_assert(EFFECT_HEADER + KEY_SIZE + HEAD_SIZE + SHORT_MAX + 7 + TXN_PART_HEAD <= RECEIPT_ROOM,
     "one fits behind whatever a transaction has");
 
 /* ---- where a request starts ---- */

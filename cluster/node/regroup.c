@@ -305,7 +305,7 @@ static enum err put_initial_layouts(struct node *node)
     struct bucket_record record = {.settings = {.together = true, .slot = SHARED_SLOT}};
     TRY(together_advance_clock(node, &record.settings.layout.switched));
     ASSERT(bucket_has_initial_layout(&record.settings));
-    for (; record.id < NODE_BUCKETS_NUMBERED; record.id++)
+    for (; record.id < (uint16_t)NODE_BUCKETS_NUMBERED; record.id++)
         TRY(bucket_write(node, &record));
     for (uint16_t range = 1; range <= (uint16_t)node->config.ranges; range++)
         TRY(together_note_closing(node, range, record.settings.layout.switched));

@@ -1,4 +1,3 @@
-
 #include "cluster/node/request_internal.h"
 
 #include "base/codec.h"

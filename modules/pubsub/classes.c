@@ -16,7 +16,7 @@ static const struct {
     {'K', NOTIFY_KEYSPACE}, {'E', NOTIFY_KEYEVENT}, {'m', NOTIFY_MISS}};
 
 enum { LETTERS = sizeof letters / sizeof *letters };
-_Static_assert((int)LETTERS < (int)CLASSES_TEXT_SIZE, "all fit");
+static_assert((int)LETTERS < (int)CLASSES_TEXT_SIZE, "all fit");
 
 bool classes_parse(struct bytes text, uint32_t *classes_out)
 {
