@@ -27,6 +27,7 @@ target_include_directories(flags INTERFACE ${PROJECT_SOURCE_DIR})
 target_compile_options(flags INTERFACE
   -Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wundef
   -Wpointer-arith -Wwrite-strings -Wimplicit-fallthrough
+  $<$<C_COMPILER_ID:Clang>:-Wno-enum-float-conversion> # constants are enumerators
   -fstack-protector-strong -fno-omit-frame-pointer
   # as on x86-64, so that all members of a mixed cluster compute the same
   $<$<NOT:$<STREQUAL:${CMAKE_SYSTEM_PROCESSOR},x86_64>>:-fsigned-char -ffp-contract=off>

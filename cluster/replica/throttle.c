@@ -165,7 +165,7 @@ static uint64_t hold(struct replica_host *host, enum throttle_reason reason, uin
     struct bytes message = bytes_of(body, HOLD_HEAD + 2 * (size_t)count + HOLD_TAIL);
     store_u32(body, ms);
     store_u32(body + 4, count);
-    store_u16(body + message.size - HOLD_TAIL, reason);
+    store_u16(body + message.size - HOLD_TAIL, (uint16_t)reason);
     if (host->config.hooks->hold(host, message) || reason == THROTTLE_CHECKPOINT) {
         throttle_on_hold(host, message);
         holds->asked_ns = host->now_ns;

@@ -11,7 +11,7 @@ enum {
 };
 
 /* Other commands look at the key that they overwrite: PUT, for example, says whether it has created it. */
-static bool overwrites_unread(const struct command *command, uint8_t access)
+static bool overwrites_unread(const struct command *command, enum key_access access)
 {
     return access == ACCESS_OVERWRITE && !command_has(command, COMMAND_VERSIONED) &&
         strcmp(command->group, "string") == 0;

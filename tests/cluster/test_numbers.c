@@ -84,8 +84,8 @@ static void expect_keys(uint16_t bucket, int keys)
 {
     for (enum node_view view = NODE_COMMITTED; view <= NODE_PENDING; view++) {
         cr_assert_eq(walked(bucket, view), keys);
-        cr_assert_eq(node_count(world.node, view, 0, bucket), keys);
-        cr_assert_eq(node_count(world.node, view, 1, bucket), keys);
+        cr_assert_eq(node_count(world.node, view, 0, bucket), (uint64_t)keys);
+        cr_assert_eq(node_count(world.node, view, 1, bucket), (uint64_t)keys);
         cr_assert_eq(has(bucket, "old", view), false);
     }
     cr_assert_eq(paged(bucket), keys);

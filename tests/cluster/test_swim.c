@@ -189,10 +189,10 @@ Test(swim, knowledge_only_moves_up)
                 open_default();
                 tell(2, 3, SWIM_ALIVE, BOOT + 5);
                 tell(2, 3, (enum swim_state)before, BOOT + 5);
-                cr_assert_eq(swim_state(&swim, 3), before);
+                cr_assert_eq((int)swim_state(&swim, 3), before);
                 tell(4, 3, (enum swim_state)after, BOOT + 5 + (uint64_t)(int64_t)step);
                 bool up = step > 0 || (step == 0 && after > before);
-                cr_assert_eq(swim_state(&swim, 3), up ? after : before, "%d -> %d at %+d", before,
+                cr_assert_eq((int)swim_state(&swim, 3), up ? after : before, "%d -> %d at %+d", before,
                     after, step);
                 cr_assert_eq(swim.event_count, up && before != after);
             }

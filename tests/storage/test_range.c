@@ -102,7 +102,7 @@ Test(range, a_chunk_survives_encoding)
         cr_assert_eq(range_chunk_next(&rest, &key, &value), OK);
         cr_assert_eq(key.size, 4);
         cr_assert_eq(key.at[2], i);
-        cr_assert_eq(value.bytes.size, i % 6);
+        cr_assert_eq(value.bytes.size, (size_t)(i % 6));
         cr_assert_eq(value.version, UINT64_C(1) << 47 | (unsigned)i);
         cr_assert_eq(value.expires_ms, i % 3 == 0 ? 0 : INT64_MAX - i);
         cr_assert_eq(value.flags, i);

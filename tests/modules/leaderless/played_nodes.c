@@ -118,7 +118,7 @@ bool node_reaches(const struct node *node, uint16_t number)
 const struct bucket_settings *node_bucket_settings(const struct node *node, uint16_t bucket)
 {
     static struct bucket_settings settings;
-    settings.mode = played.mode;
+    settings.mode = (uint8_t)played.mode;
     (void)node;
     (void)bucket;
     return &settings;

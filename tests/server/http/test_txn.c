@@ -336,11 +336,11 @@ Test(http_txn, no_room_is_waited_for_and_a_full_log_is_507)
         cr_assert_str_eq(heard(fd), "");
         fixture->now_ns += 1100000000;
         expect(fd, "503 {\"error\":{\"code\":\"overloaded\"");
-        cr_assert_eq(node->writes, i);
+        cr_assert_eq(node->writes, (uint32_t)i);
         fd = post(bodies[i]);
         node->admits = OK;
         expect(fd, "200 {");
-        cr_assert_eq(node->writes, i + 1);
+        cr_assert_eq(node->writes, (uint32_t)i + 1);
     }
     node->reads = ERR_CORRUPT;
     ASK("{\"then\":[[\"GET\",\"k\"]]}", "500 {\"error\":{\"code\":\"corrupt\"");

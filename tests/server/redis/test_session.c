@@ -945,7 +945,7 @@ Test(session, a_long_pipeline_lets_others_go_first)
     ssize_t got = recv(busy, text, sizeof text, MSG_DONTWAIT);
     cr_assert_lt(got, 28, "all of it ran in one go");
     got = got < 0 ? 0 : got;
-    expect(busy, "+PONG\r\n+PONG\r\n+PONG\r\n+PONG\r\n" + got);
+    expect(busy, &"+PONG\r\n+PONG\r\n+PONG\r\n+PONG\r\n"[got]);
     close(busy);
     close(other);
 }
