@@ -58,7 +58,7 @@ static void send_note(struct node *node, const struct node_request *request, enu
     struct buffer out = BUFFER_ON_STACK(32);
     codec_put_u64(&out, request->id);
     codec_put_u64(&out, REQUEST_NOTE);
-    codec_put_u8(&out, note);
+    codec_put_u8(&out, (uint8_t)note);
     codec_put_u16(&out, request->attempt);
     codec_put_u64(&out, number);
     (void)wire_send_pieces(&node->host, request->sent_to, NET_DATA, WIRE_REQUEST, request->range,

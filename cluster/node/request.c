@@ -401,7 +401,7 @@ void item_tell(
     store_u64(head, item->id);
     store_u32(head + HEAD, (uint32_t)(how == REPLY_OFFER ? item->transfer.size : item->transfer.offset));
     store_u32(head + HEAD + 4, item->reply_number);
-    store_u16(head + 8, how);
+    store_u16(head + 8, (uint16_t)how);
     uint16_t limit = (item->flags & REQUEST_OFFERS) != 0 ? (uint16_t)item->limit : 0;
     store_u16(head + 10, limit | (item->has_stats ? REPLY_HAS_STATS : 0));
     store_u16(head + 12, node_range_leader(node, item->range));
