@@ -37,6 +37,9 @@ static void protocol_error(struct session *session, const char *error)
 {
     session->server->counters.protocol_errors++;
     log_info("protocol error", "client=%s error=\"%s\"", session->address, error);
+    /* the command may only have been too long for a client that could not log in yet */
+    if (session->server->op.users_unsure && !session->client.known)
+        error = "TRYAGAIN " USERS_UNKNOWN_TEXT;
     op_refuse(&session->client, 0, NULL, error);
     session->flags |= SESSION_CLOSE_AFTER;
     session_mark_dirty(session);

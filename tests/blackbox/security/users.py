@@ -337,6 +337,7 @@ def test_members_without_a_replica_of_range_0():
         for node in cluster:
             node.kill9()
         check(once(outer.start(), "PING") == ["TRYAGAIN"] and status(outer) == 503, "it cannot know the users")
+        check(once(outer, "DEL" + " key" * 20) == ["TRYAGAIN"], "too long for a client that has not logged in")
         for node in cluster:
             if node is not outer:
                 node.start()
