@@ -64,6 +64,7 @@ void modules_register(void)
         .quota_has_room = quota_has_room,
         .may_publish = messages_may_publish,
         .put_mark = outbox_put_mark,
+        .abandon = outbox_abandon,
         .published = outbox_ran,
         .take_messages = outbox_take,
         .notify = outbox_notify,

@@ -262,8 +262,7 @@ static const char *check_order(const struct message_actors *all, const struct se
             if (rank < latest) return "came after one of a later commit";
             latest = rank;
         }
-        /* a command whose outcome is unknown may run after its connection's next one */
-        if (got.is_event || !message->acknowledged) continue;
+        if (got.is_event) continue;
         if (got.number < span->end) return "came after a later one of its connection";
         *span = (struct numbers){span->end == 0 ? got.number : span->first, got.number + 1};
     }

@@ -47,7 +47,6 @@ struct sent {
     uint64_t connection, sent_ns;
     unsigned channel;
     bool scripted, received;
-    bool is_doubtful; /* a script with -UNKNOWN, which may commit after its connection's next one */
 };
 
 struct listening {
@@ -192,7 +191,6 @@ static const char *take_published(struct actor *actor, enum answer_error error, 
         ++*next;
     struct sent *message = &all->messages.at[(*next)++];
     struct answer_piece count;
-    message->is_doubtful = error == ANSWER_UNKNOWN && message->scripted;
     if (error == ANSWER_UNKNOWN) return NULL;
     message->state = error == ANSWER_SOUND ? MESSAGE_PUBLISHED : MESSAGE_REFUSED;
     if (error != ANSWER_SOUND) return message->received ? "the message was delivered" : NULL;
@@ -234,13 +232,13 @@ static bool has_received(const struct listening *subscription, uint32_t number)
     return false;
 }
 
-/* The last message that the subscription got from this connection, except doubtful ones; NULL: none. */
+/* The last message that the subscription got from this connection; NULL: none. */
 static const struct sent *last_from(
     const struct pubsub_actors *all, const struct listening *subscription, uint64_t connection)
 {
     for (size_t i = subscription->received.count; i-- > 0;) {
         const struct sent *message = &all->messages.at[subscription->received.at[i]];
-        if (message->connection == connection && !message->is_doubtful) return message;
+        if (message->connection == connection) return message;
     }
     return NULL;
 }
@@ -290,8 +288,7 @@ static const char *take_message(struct actor *actor, unsigned topic, struct byte
         return "the message was published to another channel";
     if (message->state == MESSAGE_REFUSED) return "the message was refused";
     if (has_received(subscription, (uint32_t)number)) return "the message has arrived twice";
-    if (before != NULL && before > message && !message->is_doubtful)
-        return "a later message has overtaken it";
+    if (before != NULL && before > message) return "a later message has overtaken it";
     if (has_gap(actor, topic, message, before)) return "an earlier message is missing";
     uint32_t *received = ARRAY_ADD(&subscription->received);
     ASSERT(received != NULL);

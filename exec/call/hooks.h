@@ -64,6 +64,8 @@ struct exec_hooks {
     bool (*may_publish)(const struct call *call);
     /* Writes the FORWARD_AFTER that keeps an RPC's messages behind those that this node has published. */
     void (*put_mark)(struct buffer *body, struct op_host *host);
+    /* Keeps the messages of an RPC with an unknown outcome from arriving after its client's next ones. */
+    void (*abandon)(struct op_host *host, uint64_t rpc);
     /* The call has added to op_host.outbox; its reply begins at `before`. */
     void (*published)(struct call *call, size_t before);
     /* Publishes the messages that a leader has put in front of a reply, and returns the reply. */

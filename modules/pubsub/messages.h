@@ -8,6 +8,13 @@
 
 /* Clients and transactions as subscribers and publishers of modules/pubsub/core. */
 
+/* The node that has forwarded a command. It gets copies of the messages with the reply. */
+struct parcel_origin {
+    uint16_t node; /* 0: there is none */
+    uint64_t rpc;
+    struct pubsub_position mark; /* of that node, when it sent the command; count 0: none */
+};
+
 /* A transaction's pending publishes, kept until its ticket is done. */
 struct parcel {
     struct buffer records; /* empty: it is gone */
@@ -16,8 +23,7 @@ struct parcel {
     /* Only for a commit in a gathered bucket: */
     struct pubsub_position position; /* of the first byte of `records`; range 0: there is none */
     uint64_t after_in_range; /* the number of the range's parcel before it */
-    bool has_copies; /* the client's node gets the messages too, with the reply */
-    struct pubsub_position mark; /* of that node, when it sent the command; count 0: none */
+    struct parcel_origin origin;
 };
 
 /* A range for which this node has staged messages in its present term. */
@@ -42,8 +48,7 @@ struct messages {
     struct op_client *publisher; /* NULL: no client of this node */
     uint16_t range;
     uint16_t gathered_range; /* in whose commit order it is published; 0: none */
-    bool has_copies;
-    struct pubsub_position mark;
+    struct parcel_origin origin;
     uint64_t staged; /* bytes of all parcels with a position */
     ARRAY(struct led_range) led;
     RING(struct parcel) parcels;
@@ -142,5 +147,7 @@ void outbox_end_terms(struct op_host *host);
 bool outbox_would_overtake(const struct call *call);
 /* Writes the FORWARD_AFTER in front of an RPC that may publish. */
 void outbox_put_mark(struct buffer *body, struct op_host *host);
+/* The outcome of a client's RPC stays unknown. */
+void outbox_abandon(struct op_host *host, uint64_t rpc);
 
 #endif

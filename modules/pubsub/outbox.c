@@ -104,8 +104,10 @@ static void publish_records(struct op_host *host, const struct parcel *parcel, s
     struct messages *messages = messages_of(host);
     struct codec_reader reader = {.rest = records};
     struct pubsub_position position = parcel->position;
-    enum order_role role = parcel->has_copies ? ORDER_ORIGINAL : ORDER_ONLY;
-    if (parcel->mark.count != 0) pubsub_await(messages->pubsub, parcel->mark);
+    const struct parcel_origin *origin = &parcel->origin;
+    enum order_role role = origin->node != 0 ? ORDER_ORIGINAL : ORDER_ONLY;
+    if (origin->mark.count != 0) pubsub_await(messages->pubsub, origin->mark);
+    if (origin->node != 0) pubsub_name_rpc(messages->pubsub, origin->node, origin->rpc);
     for (struct record record; next_record(&reader, &record);) {
         if (record.what == EVENT) publish_event(host, position, &record);
         if (record.what == FLUSH) flush_log(host->node, record.bucket, record.name, true);
@@ -124,7 +126,7 @@ static void publish_records(struct op_host *host, const struct parcel *parcel, s
         }
     }
     position.count--;
-    if (parcel->has_copies) pubsub_pass(messages->pubsub, position);
+    if (origin->node != 0) pubsub_pass(messages->pubsub, position);
 }
 
 /* The transaction may be committed all the same. Then its RPC is resent, and the copies are the only messages. */
@@ -159,7 +161,7 @@ void outbox_tickets(struct op_host *host)
         enum ticket_state state = state_of(host, parcel->ticket);
         if (state == TICKET_WAITING || is_waiting(messages, parcel->after_in_range)) continue;
         if (state == TICKET_DONE) publish_records(host, parcel, buffer_view(&parcel->records));
-        if (state != TICKET_DONE && parcel->has_copies) leave_to_copies(messages, parcel);
+        if (state != TICKET_DONE && parcel->origin.node != 0) leave_to_copies(messages, parcel);
         messages->parcel_bytes -= parcel->records.size;
         buffer_deinit(&parcel->records);
     }
@@ -244,8 +246,7 @@ static void post_in_order(struct op_host *host, struct op_client *client, ticket
     struct parcel parcel = {.ticket = ticket,
         .position = position,
         .after_in_range = led->last_parcel,
-        .has_copies = messages->has_copies,
-        .mark = messages->mark};
+        .origin = messages->origin};
     messages->staged += host->outbox.size;
     led->last_parcel = post(host, client, parcel, buffer_view(&host->outbox));
 }
@@ -278,6 +279,12 @@ void outbox_put_mark(struct buffer *body, struct op_host *host)
     pubsub_put_position(body, mark);
 }
 
+void outbox_abandon(struct op_host *host, uint64_t rpc)
+{
+    if (messages_of(host) != NULL && node_level(host->node) >= LEVEL_MESSAGE_ORDER)
+        pubsub_abandon(messages_of(host)->pubsub, rpc);
+}
+
 struct bytes outbox_take(struct op_client *client, struct bytes written)
 {
     if (written.size == 0 || written.at[0] != NOTE_MESSAGES) return written;
@@ -305,7 +312,7 @@ static void on_end(void *ctx, bool committed, ticket_t ticket)
     struct op_client *client = messages->publisher;
     bool publishes = committed && host->outbox.size > 0;
     /* it has changed nothing, but may tell of what it has read */
-    if (publishes && ticket == 0 && (client != NULL || messages->has_copies)) {
+    if (publishes && ticket == 0 && (client != NULL || messages->origin.node != 0)) {
         struct call reader = {.node = host->node, .range = messages->range};
         ticket = call_read_ticket(&reader, NODE_PENDING);
     }
@@ -315,9 +322,9 @@ static void on_end(void *ctx, bool committed, ticket_t ticket)
         (void)post(host, client, (struct parcel){.ticket = ticket}, buffer_view(&host->outbox));
     }
     buffer_reset(&host->outbox, OUTBOX_KEEP);
-    messages->follows = messages->has_copies = false;
+    messages->follows = false;
     messages->gathered_range = 0;
-    messages->mark.count = 0;
+    messages->origin = (struct parcel_origin){};
     messages->publisher = NULL;
 }
 
@@ -428,9 +435,13 @@ void outbox_ran(struct call *call, size_t before)
             (client != NULL && note_gathered(host, client->bucket)));
     if (client == NULL && send_back(call, before, is_ordered)) {
         struct node_execution *execution = call->execution;
-        messages->has_copies = execution->publishes = true;
+        execution->publishes = true;
+        messages->origin.node =
+            execution->origin != 0 ? execution->origin : node_number(host->node);
+        messages->origin.rpc = execution->id;
         if (execution->origin != 0)
-            messages->mark = pubsub_get_position(&(struct codec_reader){.rest = execution->mark});
+            messages->origin.mark =
+                pubsub_get_position(&(struct codec_reader){.rest = execution->mark});
     }
     if (messages->follows) {
         messages->publisher = client;

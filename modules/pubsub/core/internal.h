@@ -2,6 +2,7 @@
 #define MODULES_PUBSUB_CORE_INTERNAL_H
 
 #include "base/array.h"
+#include "base/ring.h"
 #include "base/table.h"
 #include "exec/wire/wire.h"
 #include "modules/pubsub/core/pubsub.h"
@@ -55,6 +56,9 @@ struct link {
     struct pubsub_position awaited; /* by that record */
     bool awaits_original; /* that record is a copy */
     bool gives_up; /* waiting is of no use */
+    struct pubsub_position rpc; /* that the peer's next originals are for */
+    RING(uint64_t) abandoned; /* the ids of the peer's last abandoned RPCs, */
+    uint64_t abandoned_highest; /* and the highest; ids rise until a restart */
 };
 
 /* The number of a topic's subscribers on another node. */

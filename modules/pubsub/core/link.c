@@ -146,6 +146,7 @@ void links_free(struct pubsub *pubsub)
 {
     for (size_t i = 0; i < pubsub->links.count; i++) {
         forget(pubsub, pubsub->links.at[i]);
+        free(pubsub->links.at[i]->abandoned.at);
         free(pubsub->links.at[i]);
     }
     free(pubsub->links.at);

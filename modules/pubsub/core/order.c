@@ -15,7 +15,10 @@
  * is then dropped, so it keeps the client's later messages behind the original.
  *
  * After a fault the receiver gives up waiting. It delivers the copies that it has, sorted by position, in place of the
- * missing originals. If a message still arrives for a position that was given up, its subscribers are told of a gap. */
+ * missing originals. If a message still arrives for a position that was given up, its subscribers are told of a gap.
+ *
+ * A forwarded command whose outcome is unknown has no copy, and may still commit. Its client's node therefore announces
+ * that it has abandoned the RPC, before the client's next message. A receiver drops the originals that come later. */
 
 /* How long a record waits for a node that is reachable, and for one that is not. The second is the time for the nodes
  * to resend their RPCs to a new leader, and to send the copies that come with the replies. */
@@ -26,7 +29,7 @@
 /* A link keeps an original for a node that is cut off for this long. */
 #define COPIED_NS (30000 * MILLISECOND)
 
-enum { OWN_QUEUE_MAX = 64 << 20 };
+enum { OWN_QUEUE_MAX = 64 << 20, ABANDONED_MAX = 1 << 14 };
 
 static struct link *link_of(const struct pubsub *pubsub, uint16_t number)
 {
@@ -71,7 +74,7 @@ static struct pubsub_position end_of_term_before(struct pubsub_position position
 bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered_record *record)
 {
     struct pubsub_position awaited = record->position;
-    struct sequence *sequence = sequence_of(pubsub, awaited);
+    struct sequence *sequence = record->role < ORDER_FOR_RPC ? sequence_of(pubsub, awaited) : NULL;
     if (sequence == NULL) return false;
     if (sequence->next_copy.count != 0 && !is_before(awaited, sequence->next_copy) &&
         (record->role != ORDER_ORIGINAL || is_before(sequence->next_copy, awaited)))
@@ -100,9 +103,30 @@ bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered
     return true;
 }
 
+static void note_abandoned(struct link *link, uint64_t id)
+{
+    if (link->abandoned.count == ABANDONED_MAX) RING_DROP(&link->abandoned);
+    uint64_t *added = RING_ADD(&link->abandoned);
+    if (added != NULL) *added = id;
+    if (id > link->abandoned_highest) link->abandoned_highest = id;
+}
+
+static bool is_abandoned(const struct pubsub *pubsub, struct pubsub_position rpc)
+{
+    const struct link *origin = link_of(pubsub, rpc.node);
+    if (origin == NULL || rpc.count > origin->abandoned_highest) return false;
+    for (size_t i = 0; i < origin->abandoned.count; i++) {
+        if (*RING_AT(&origin->abandoned, i) == rpc.count) return true;
+    }
+    return false;
+}
+
 void order_receive(struct pubsub *pubsub, struct link *link, const struct ordered_record *record)
 {
     struct pubsub_position position = record->position;
+    if (record->role == ORDER_FOR_RPC) link->rpc = position;
+    if (record->role == ORDER_ABANDONED) note_abandoned(link, position.count);
+    if (record->role >= ORDER_FOR_RPC) return;
     struct sequence *sequence = sequence_of(pubsub, position);
     bool is_late = sequence != NULL && !is_before(sequence->given_up, position);
     link->stalled_ns = 0;
@@ -112,6 +136,7 @@ void order_receive(struct pubsub *pubsub, struct link *link, const struct ordere
         sequence->passed = position;
     /* the copy of a late original was delivered, or will report the gap */
     if (record->role == ORDER_PASSED || (record->role == ORDER_ORIGINAL && is_late)) return;
+    if (record->role == ORDER_ORIGINAL && is_abandoned(pubsub, link->rpc)) return;
     /* a copy has no original if the leader did not know of the subscription yet */
     bool is_new = sequence != NULL && is_before(sequence->delivered, position);
     if (is_new) sequence->delivered = position;
@@ -122,14 +147,27 @@ void order_receive(struct pubsub *pubsub, struct link *link, const struct ordere
 
 void order_peer_restarted(struct pubsub *pubsub, uint16_t number)
 {
+    struct link *link = link_of(pubsub, number);
+    link->abandoned.count = link->abandoned_highest = 0; /* its clients are gone */
     for (size_t i = 0; i < pubsub->ranges.count; i++) {
         /* it will not end its term */
         if (pubsub->ranges.at[i].passed.node == number) pubsub->ranges.at[i].passed.node = 0;
     }
 }
 
+static struct pubsub_position position_of_rpc(uint16_t node, uint64_t id)
+{
+    return (struct pubsub_position){.node = node, .count = id};
+}
+
 void order_peer_known(struct pubsub *pubsub, struct link *link)
 {
+    for (size_t i = 0; pubsub->own != NULL && i < pubsub->own->abandoned.count; i++) {
+        struct pubsub_position rpc =
+            position_of_rpc(pubsub->config.self, *RING_AT(&pubsub->own->abandoned, i));
+        record_put_ordered(
+            link, &(struct ordered_record){.role = ORDER_ABANDONED, .position = rpc});
+    }
     for (size_t i = 0; i < pubsub->ranges.count; i++) {
         struct ordered_record record = {
             .role = ORDER_SKIPPED, .position = pubsub->ranges.at[i].published};
@@ -336,6 +374,17 @@ struct pubsub_position pubsub_mark(struct pubsub *pubsub)
 void pubsub_await(struct pubsub *pubsub, struct pubsub_position position)
 {
     order_tell(pubsub, ORDER_AFTER, position, false);
+}
+
+void pubsub_name_rpc(struct pubsub *pubsub, uint16_t node, uint64_t id)
+{
+    order_tell(pubsub, ORDER_FOR_RPC, position_of_rpc(node, id), false);
+}
+
+void pubsub_abandon(struct pubsub *pubsub, uint64_t id)
+{
+    pubsub->is_unmarked = true; /* the messages of the client's next RPC wait for this record */
+    order_tell(pubsub, ORDER_ABANDONED, position_of_rpc(pubsub->config.self, id), false);
 }
 
 void pubsub_pass(struct pubsub *pubsub, struct pubsub_position position)

@@ -121,6 +121,9 @@ enum order_role {
     ORDER_PASSED, /* no message: pubsub_pass() */
     ORDER_AFTER, /* no message: pubsub_await() */
     ORDER_SKIPPED, /* the same, for originals from before the leader knew the receiver's topics */
+    /* These two have no message, and name an RPC by `node` and `count`: */
+    ORDER_FOR_RPC, /* pubsub_name_rpc() */
+    ORDER_ABANDONED, /* pubsub_abandon() */
 };
 
 /* As pubsub_publish(), at a position of a range. A leader publishes in the order of the positions. */
@@ -133,6 +136,11 @@ struct pubsub_position pubsub_mark(struct pubsub *pubsub);
 /* What this node publishes from now on is delivered after that position. With `node` 0, no node will pass the position,
  * and only copies are waited for. */
 void pubsub_await(struct pubsub *pubsub, struct pubsub_position position);
+/* The originals that this node publishes next are for this RPC of that node. */
+void pubsub_name_rpc(struct pubsub *pubsub, uint16_t node, uint64_t id);
+/* This node has stopped waiting for its RPC, whose client may now publish again. Originals of that RPC that have not
+ * been delivered by then are dropped. */
+void pubsub_abandon(struct pubsub *pubsub, uint64_t id);
 
 /* ---- counts: on all reachable nodes, or only `here` ---- */
 

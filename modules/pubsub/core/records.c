@@ -134,7 +134,7 @@ bool record_get_ordered(struct bytes record, struct ordered_record *record_out)
     struct codec_reader reader = {.rest = bytes_skip(record, 1)};
     uint8_t role = codec_get_u8(&reader);
     record_out->position = pubsub_get_position(&reader);
-    if (reader.failed || role > ORDER_SKIPPED || record_out->position.count == 0) return false;
+    if (reader.failed || role > ORDER_ABANDONED || record_out->position.count == 0) return false;
     record_out->role = (enum order_role)role;
     return role >= ORDER_PASSED || get_message(&reader, &record_out->message);
 }
