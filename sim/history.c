@@ -18,7 +18,7 @@ static const char *const kind_names[HISTORY_KINDS] = {
     "GET", "SET", "SETNX", "CAS", "INCR", "APPEND", "DEL", "GETSET"};
 static const char *const outcome_names[] = {"ok", "failed", "unknown"};
 
-void history_init(struct history *history)
+void sim_history_init(struct history *history)
 {
     *history = (struct history){0};
 }

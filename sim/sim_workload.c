@@ -375,7 +375,7 @@ struct workload *workload_new(struct sim_cluster *cluster)
     unsigned probes = cluster->ranges + 1 < PROBES_LEAST ? PROBES_LEAST : cluster->ranges + 1;
     workload->caller_count = CALLERS + probes;
     prng_init(&workload->prng, prng_next(&cluster->prng));
-    history_init(&workload->history);
+    sim_history_init(&workload->history);
     for (uint16_t range = 1; range <= cluster->ranges; range++) {
         char *tag = workload->tags[range];
         for (unsigned i = 0;; i++) {

@@ -273,7 +273,7 @@ struct editor *editor_open(const char *history_path, editor_complete complete, v
     editor->signals = SIGNAL_SET(SIGINT, SIGWINCH, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP);
     editor->signal_fd = signalfd(-1, &editor->signals, SFD_CLOEXEC);
     bool known = tcgetattr(STDIN_FILENO, &editor->before) == 0;
-    editor->history = history_winit(); /* the simulator has a history_init() of its own */
+    editor->history = history_winit();
     editor->line = el_init("duramen", stdin, editor->screen, stderr);
     if (!known || editor->signal_fd < 0 || editor->history == NULL || editor->line == NULL) {
         editor_close(editor);

@@ -57,7 +57,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: duramen-check [FILE]\n");
         return EXIT_MALFORMED;
     }
-    history_init(&history);
+    sim_history_init(&history);
     int status = load(&history, argc > 1 ? argv[1] : NULL);
     if (status == 0) status = judge(&history);
     history_deinit(&history);

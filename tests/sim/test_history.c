@@ -25,7 +25,7 @@ static enum err read_text(const char *text, uint32_t *line_out)
 static void load(const char *text)
 {
     uint32_t line;
-    history_init(&history);
+    sim_history_init(&history);
     cr_assert_eq(read_text(text, &line), OK, "line %u of\n%s", line, text);
 }
 
@@ -296,7 +296,7 @@ Test(history, malformed_lines_are_refused)
         char text[200];
         uint32_t line;
         snprintf(text, sizeof text, "1 2 1 ok k SET v\n\n%s\n", lines[i]);
-        history_init(&history);
+        sim_history_init(&history);
         cr_expect_eq(read_text(text, &line), ERR_INVALID, "%s", lines[i]);
         cr_expect_eq(line, 3);
         cr_expect_eq(history.count, 1);
@@ -365,7 +365,7 @@ static void generate(struct generator *generator)
     uint64_t free_at[64] = {0};
     uint64_t now = 1;
     history_value state = HISTORY_NONE;
-    history_init(&history);
+    sim_history_init(&history);
     for (uint32_t i = 0; i < generator->count; i++) {
         struct history_op op = {.key = 1, .outcome = HISTORY_OK};
         bool exhausted = false;
@@ -555,7 +555,7 @@ Test(history, giving_up_is_said)
     /* many writes at once, and a sum that only the very last order can give */
     struct linear_settings settings = {.steps_max = 1000};
     struct linear_report report;
-    history_init(&history);
+    sim_history_init(&history);
     for (uint32_t i = 0; i < 24; i++) {
         struct history_op op = {.key = 1,
             .kind = HISTORY_INCR,

@@ -11,7 +11,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import EXIT_USAGE, Node, check, eventually, main, run, skip, temp_folder  # noqa: E402
+from lib import DURAMEN, EXIT_USAGE, Node, check, eventually, main, run, skip, temp_folder  # noqa: E402
 
 LMDB_1_0 = 'char *mdb_version(int *major, int *minor, int *patch) { *major = 1, *minor = 0, *patch = 1; return "LMDB 1.0.1"; }'
 
@@ -20,6 +20,13 @@ def preloading(source: str) -> dict[str, str]:
     library = temp_folder() + "/front.so"
     subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=source, text=True, check=True)
     return {"LD_PRELOAD": library}
+
+
+def test_no_function_replaces_one_of_a_library() -> None:
+    """The linker exports a function of the program only if a shared library has or calls one of that name."""
+    lines = subprocess.run(["nm", "--dynamic", "--defined-only", DURAMEN], capture_output=True, text=True, check=True).stdout
+    exported = set(re.findall(r" T ([a-z]\w*)$", lines, re.M))  # the hooks of sanitizers begin with _
+    check(exported == {"getaddrinfo"}, "only base/getaddrinfo.c means to replace a function; rename the others:", exported)
 
 
 def test_an_idle_node_shows_no_iowait() -> None:

@@ -282,7 +282,7 @@ static void run(bool moves, bool loses)
 {
     logger_setup(LOG_NONE, false);
     prng_init(&prng, seed);
-    history_init(&history);
+    sim_history_init(&history);
     now = values = 0;
     outside = loses;
     played_begin(3 + 2 * (uint32_t)prng_below(&prng, 2));
