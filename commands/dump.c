@@ -118,15 +118,16 @@ static bool restore(struct call *call, const struct rdb_payload *payload, int64_
         call_notify(call, NOTIFY_GENERIC, "del", key);
         return call_delete(call, key);
     }
-    struct call_savepoint before = {0};
-    bool may_write_pages = expired && call_has(call, MODE_COLLECTIONS);
-    if (may_write_pages) before = call_savepoint(call);
+    /* a reader may write pages before the value is saved, and they must go if it is not */
+    bool has_pages = call_has(call, MODE_PAGES);
+    struct call_savepoint before = has_pages ? call_savepoint(call) : (struct call_savepoint){0};
     struct collection *collection = call_create(call, key, payload->type, expires_ms);
-    if (collection == NULL || !was_read(call, rdb_read_collection(work, payload, collection)))
-        return false;
-    if (may_write_pages) call_rollback(call, &before); /* a large filter has written some already */
-    if (expired) collection_clear(collection);
-    return true;
+    if (collection == NULL) return false;
+    bool is_sound = was_read(call, rdb_read_collection(work, payload, collection));
+    if (is_sound && !expired) return true;
+    if (has_pages) call_rollback(call, &before);
+    collection_clear(collection);
+    return is_sound;
 }
 
 static void run_restore(struct call *call)

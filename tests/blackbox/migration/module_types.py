@@ -89,6 +89,8 @@ def test_payloads() -> None:
             check(restore(client, value) == BAD, value[:80])
         half = sealed(b"\7" + bloom(raw(b"x" * 20000), raw(b"")))
         client.must("EVAL", "redis.pcall('RESTORE', KEYS[1], 0, ARGV[1]) redis.call('SET', KEYS[1], 1)", 1, "half", half)
+        replies = client.pipeline([("MULTI",), ("RESTORE", "half", 0, half, "REPLACE"), ("INCR", "half"), ("EXEC",)])[-1]
+        check(replies == [BAD, 2], replies)
         for name, version, text in (("MBbloomCF", 4, "'MBbloomCF'"), ("rejson-rl", 3, "'rejson-rl'"), ("ReJSON-RL", 5, "in version 5")):
             check(text in str(restore(client, module_id(name, version) + b"\0")), name)
         check(client.must("JSON.GET", "k") == b'{"a":1.5}' and b"\nduramen_collection_parts 0\n" in node.http("GET", "/metrics")[2])
