@@ -85,7 +85,10 @@ static void run_read_command(struct call *call, struct bytes key, const struct v
     for (inner.argc = 2; text_next_word(&rest, " ", &argv[inner.argc]); inner.argc++)
         ASSERT(inner.argc + 1 < ARGUMENTS_MAX);
     ASSERT(inner.collections != NULL); /* the outer call closes them */
+    int dialect = call->client->dialect;
+    call->client->dialect = RESP_EXACT; /* a versioned client's replies have no limit */
     inner.command->run(&inner);
+    call->client->dialect = dialect;
     call->answer.error = inner.answer.error;
 }
 

@@ -149,16 +149,12 @@ void reply_help(struct call *call)
     }
 }
 
-static bool is_over_limit(const struct op_host *host, size_t size)
-{
-    enum { ALWAYS_FITS = 1 << 10 };
-    return size > ALWAYS_FITS && size > host->answer_max(host->ctx);
-}
-
-/* A versioned answer has one value, and its door looks for room. */
 bool client_reply_is_too_long(const struct op_client *client, size_t size)
 {
-    return !client_is_versioned(client) && is_over_limit(client->host, size);
+    enum { ALWAYS_FITS = 1 << 10 };
+    /* a versioned answer has one value, and its door looks for room */
+    return size > ALWAYS_FITS && !client_is_versioned(client) &&
+        size > client->host->answer_max(client->host->ctx);
 }
 
 bool call_too_long(const struct call *call, size_t mark)
@@ -169,9 +165,7 @@ bool call_too_long(const struct call *call, size_t mark)
 
 bool call_would_be_too_long(const struct call *call, size_t size)
 {
-    if (!is_over_limit(call->host, size) ||
-        (client_is_versioned(call->client) && command_has(call->command, COMMAND_VERSIONED)))
-        return false;
+    if (!client_reply_is_too_long(call->client, size)) return false;
     client_note_long_reply(call->client, size);
     return true;
 }
