@@ -124,8 +124,7 @@ static bool append_empty_layer(struct collection *filter, double error, double c
             .hashes = (uint64_t)ceil(LN2 * bits_per_item)});
 }
 
-/* Takes all of the shape but its layers. */
-static bool begin_shape(struct collection *filter, const struct bloom_shape *shape)
+bool bloom_begin(struct collection *filter, const struct bloom_shape *shape)
 {
     struct bloom *bloom = bloom_of(filter);
     ASSERT(bloom->shape.layer_count == 0);
@@ -144,30 +143,14 @@ bool bloom_set_items(struct collection *filter, size_t layer, uint64_t items)
     return true;
 }
 
-bool bloom_is_complete(const struct collection *filter)
+/* Returns whether the filter has layers, and their items add up. */
+static bool is_complete(const struct collection *filter)
 {
     const struct bloom_shape *shape = bloom_shape(filter);
     uint64_t items = 0;
     for (size_t i = 0; i < shape->layer_count; i++)
         items += shape->layers[i].items;
     return shape->layer_count > 0 && items == shape->items;
-}
-
-/* Ends the creation of a filter: it gets its array, or stays absent. */
-static bool end_shape(struct collection *filter, bool is_sound)
-{
-    if (is_sound) return prepare_change(filter);
-    *bloom_of(filter) = (struct bloom){0};
-    return false;
-}
-
-bool bloom_create(struct collection *filter, const struct bloom_shape *shape)
-{
-    bool is_sound = begin_shape(filter, shape);
-    if (shape->layer_count == 0) return is_sound;
-    for (size_t i = 0; i < shape->layer_count && is_sound; i++)
-        is_sound = note_layer(filter, &shape->layers[i]);
-    return end_shape(filter, is_sound && bloom_is_complete(filter));
 }
 
 bool bloom_reserve(
@@ -177,7 +160,7 @@ bool bloom_reserve(
     struct bloom_shape shape = {.expansion = expansion,
         .options = BLOOM_EXACT_BITS | BLOOM_HASH_64 | (scales ? 0 : BLOOM_NONSCALING)};
     /* the errors of all layers together then stay below `error` */
-    return begin_shape(filter, &shape) &&
+    return bloom_begin(filter, &shape) &&
         append_empty_layer(filter, scales ? error / 2 : error, (double)capacity);
 }
 
@@ -431,7 +414,7 @@ static bool take_header(struct collection *filter, struct bytes *rest)
     shape.layer_count = codec_get_u32(&reader);
     shape.options = codec_get_u32(&reader);
     shape.expansion = codec_get_u32(&reader);
-    codec_expect(&reader, begin_shape(filter, &shape));
+    codec_expect(&reader, bloom_begin(filter, &shape));
     for (size_t i = 0; i < shape.layer_count && !reader.failed; i++) {
         struct bloom_layer layer = {.bytes = codec_get_u64(&reader)};
         layer.bits = codec_get_u64(&reader);
@@ -444,7 +427,7 @@ static bool take_header(struct collection *filter, struct bytes *rest)
         codec_expect(&reader, note_layer(filter, &layer));
     }
     *rest = reader.rest;
-    return !reader.failed && bloom_is_complete(filter);
+    return !reader.failed && is_complete(filter);
 }
 
 struct bytes bloom_header(struct collection *filter)
@@ -458,7 +441,9 @@ struct bytes bloom_header(struct collection *filter)
 
 bool bloom_load_header(struct collection *filter, struct bytes header)
 {
-    return end_shape(filter, take_header(filter, &header) && header.size == 0);
+    if (take_header(filter, &header) && header.size == 0) return prepare_change(filter);
+    *bloom_of(filter) = (struct bloom){0};
+    return false;
 }
 
 static bool decode(struct collection *filter, struct bytes rest)
@@ -478,7 +463,7 @@ static struct bytes encode(struct collection *filter)
     uint8_t *at =
         work_take(filter->parts.work, VARINT_MAX + header_size(bloom) + bloom->plain.size);
     if (at == NULL) return bytes_of("", 0);
-    ASSERT(bloom_is_complete(filter));
+    ASSERT(is_complete(filter));
     if (!filter->parts.large) {
         (void)bytes_put(put_header(at, &bloom->shape), bloom->plain);
         return bytes_of(at, header_size(bloom) + bloom->plain.size);

@@ -5,11 +5,10 @@
 
 /* A scalable Bloom filter: a collection of TYPE_BLOOM, with the hashes and bit positions of Redis. Items go into the
  * last layer, and a new one is added when that is full. The layers' bytes, one after another, are the filter's *array*.
- * Only bloom_create(), bloom_reserve() and bloom_load_header() take a filter that does not exist yet. */
+ * Only the functions that create a filter take one that does not exist yet. */
 
 enum {
-    BLOOM_EXACT_BITS = 1, /* Redis' numbers for the options; we only carry the first two */
-    BLOOM_SIZED_IN_BITS = 2,
+    BLOOM_EXACT_BITS = 1, /* Redis' numbers for the options; we only carry this one, and 2 */
     BLOOM_HASH_64 = 4, /* else MurmurHash2 of 32 bits */
     BLOOM_NONSCALING = 8,
 };
@@ -31,17 +30,14 @@ struct bloom_shape {
     const struct bloom_layer *layers;
 };
 
-/* Creates a filter whose bits are all zero, from untrusted numbers. False, and the work goes on: they describe no valid
- * filter, or one whose array is larger than PAGED_STRING_MAX. */
-bool bloom_create(struct collection *filter, const struct bloom_shape *shape);
-/* Appends a layer of zeros, for a reader that meets the layers one by one. It is checked likewise. For that,
- * bloom_create() accepts a shape without layers; the filter exists once it has one. The caller must see to it that
- * the layers' items add up to those of the shape: bloom_is_complete(). */
+/* These two build a filter from untrusted numbers. The first takes all of the shape but its layers, and the second
+ * appends a layer of zeros; the filter exists once it has one. The layers' items must add up to those of the shape.
+ * False, and the work goes on: the numbers are not valid, or the array would be larger than PAGED_STRING_MAX. */
+bool bloom_begin(struct collection *filter, const struct bloom_shape *shape);
 bool bloom_append_layer(struct collection *filter, const struct bloom_layer *layer);
 /* Sets a layer's number of items, and adjusts that of the shape. False: it is too large. */
 bool bloom_set_items(struct collection *filter, size_t layer, uint64_t items);
-bool bloom_is_complete(const struct collection *filter);
-/* Creates an empty filter as BF.RESERVE does. An expansion of 0 implies `nonscaling`. False: as bloom_create(). */
+/* Creates an empty filter as BF.RESERVE does. An expansion of 0 implies `nonscaling`. False: as above. */
 bool bloom_reserve(struct collection *filter, double error, uint64_t capacity, uint32_t expansion,
     bool nonscaling);
 /* The result is valid until the filter changes. */
@@ -65,7 +61,7 @@ void bloom_write(struct collection *filter, size_t layer, uint64_t offset, struc
 
 /* The shape, as in the first reply of BF.SCANDUMP. No bytes: the work has ended. */
 struct bytes bloom_header(struct collection *filter);
-/* As bloom_create(), from such bytes. */
+/* Creates a filter of zeros from such bytes. False: as for bloom_begin(). */
 bool bloom_load_header(struct collection *filter, struct bytes header);
 
 #endif

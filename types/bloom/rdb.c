@@ -43,7 +43,7 @@ static enum err read_filter(
     shape.options = module_read_unsigned(&reader);
     shape.expansion = module_read_unsigned(&reader);
     TRY(reader.err);
-    if (layers == 0 || (!collection_exists(filter) && !bloom_create(filter, &shape)))
+    if (layers == 0 || (!collection_exists(filter) && !bloom_begin(filter, &shape)))
         return ERR_CORRUPT;
     for (size_t i = 0; i < layers; i++) {
         if (!read_layer(&reader, work, payload->is_piece, filter, i)) return reader.err;
