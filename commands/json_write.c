@@ -1,6 +1,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "commands/elements.h"
 #include "commands/families.h"
 #include "commands/json.h"
 #include "exec/call/mode.h"
@@ -44,11 +45,15 @@ static struct match *sort_matches(const struct selection *selection)
     struct work *work = json_work(selection->document);
     size_t count = selection->matches.count;
     struct match *sorted = work_take(work, (count + 1) * sizeof *sorted);
-    if (sorted == NULL || !work_spend(work, count * STEPS_TO_FIND)) return NULL;
-    for (size_t i = 0; i < count; i++)
-        sorted[i] = (struct match){selection->matches.at[i], i};
-    if (count > 1) qsort(sorted, count, sizeof *sorted, compare_backwards);
-    return sorted;
+    bool is_sorted = true; /* as for most paths */
+    if (sorted == NULL) return NULL;
+    for (size_t i = 0; i < count && work_spend(work, 1); i++) {
+        sorted[i] = (struct match){selection->matches.at[count - 1 - i], count - 1 - i};
+        is_sorted = is_sorted && (i == 0 || compare_backwards(&sorted[i - 1], &sorted[i]) < 0);
+    }
+    return sort_within(work, sorted, is_sorted ? 0 : count, sizeof *sorted, 0, compare_backwards)
+        ? sorted
+        : NULL;
 }
 
 static bool is_within(const struct json_node *node, const struct json_node *outer)
@@ -67,6 +72,7 @@ static bool keep_outermost(struct selection *selection)
     if (sorted == NULL) return false;
     size_t kept = 0;
     for (size_t i = matches->count; i-- > 0;) {
+        if (!work_spend(json_work(selection->document), 1)) return false;
         if (kept == 0 || !is_within(sorted[i].node, matches->at[kept - 1]))
             matches->at[kept++] = sorted[i].node;
     }
@@ -304,7 +310,7 @@ static void merge(struct collection *document, struct json_node *node, struct by
         if (!json_member(document, node, name, &member)) {
             if (!removes) json_put(document, node, name, without_nulls(work, value));
         } else if (removes) {
-            (void)json_remove(document, &member);
+            json_remove(document, &member);
         } else {
             merge(document, &member, value);
         }
@@ -340,18 +346,16 @@ static void run_del(struct call *call)
 {
     struct selection selection;
     struct json_node root;
-    int64_t removed = 0;
     if (!select_all(call, path_or_root(call, 2), &selection) || !keep_outermost(&selection)) return;
-    for (size_t i = selection.matches.count; i-- > 0;)
-        removed += json_remove(selection.document, selection.matches.at[i]);
+    size_t removed = selection.matches.count;
+    for (size_t i = removed; i-- > 0;)
+        json_remove(selection.document, selection.matches.at[i]);
     if (removed > 0 && collection_exists(selection.document)) {
         json_root(selection.document, &root);
-        struct json_node child;
-        struct json_walk walk = json_walk(selection.document, &root, 0);
-        if (!json_next(selection.document, &walk, &child)) collection_clear(selection.document);
+        if (json_count(selection.document, &root) == 0) collection_clear(selection.document);
     }
     if (removed > 0) call_notify(call, NOTIFY_MODULE, "json.del", call->argv[1]);
-    answer_integer(&call->answer, removed);
+    answer_integer(&call->answer, (int64_t)removed);
 }
 
 /* Returns what clearing makes of a value; NULL: it stays as it is. */
@@ -392,8 +396,10 @@ static void run_clear(struct call *call)
 
 struct result {
     enum { RESULT_WRONG_KIND, RESULT_NOTHING, RESULT_INTEGER, RESULT_TEXT } type;
-    uint64_t integer;
-    struct bytes text;
+    union {
+        uint64_t integer;
+        struct bytes text;
+    };
 };
 
 struct editor {
@@ -438,7 +444,8 @@ static struct result *edit_matches(struct call *call, struct bytes path, struct 
     const struct match *sorted = sort_matches(selection);
     struct result *results =
         work_take(call_work(call), (selection->matches.count + 1) * sizeof *results);
-    for (size_t i = 0; results != NULL && i < selection->matches.count; i++) {
+    if (results == NULL) return NULL;
+    for (size_t i = 0; i < selection->matches.count; i++) {
         struct result *result = &results[sorted[i].place];
         result->type = RESULT_WRONG_KIND;
         if (!selection_has(selection, sorted[i].node, editor->kinds)) continue;
@@ -576,9 +583,12 @@ static bool change_number(
     struct json_number number = {0};
     bool is_item = node->parent != NULL && json_kind(document, node->parent) == JSON_IS_ARRAY;
     (void)json_number_read(json_text(document, node), &number);
-    uint8_t *at = work_take(json_work(document), JSON_NUMBER_MAX);
-    if (at == NULL || !calculate(editor, is_item, &number)) return false;
-    struct bytes text = bytes_of(at, json_number_write(number, at));
+    if (!calculate(editor, is_item, &number)) return false;
+    uint8_t room[JSON_NUMBER_MAX];
+    struct bytes text = bytes_of(room, json_number_write(number, room));
+    uint8_t *at = work_take(json_work(document), text.size);
+    if (at == NULL) return false;
+    text.at = memcpy(at, room, text.size);
     json_replace(document, node, text);
     return give_text(text, result_out);
 }
@@ -586,13 +596,16 @@ static bool change_number(
 /* Replies with one text that has an array of the numbers. */
 static void reply_numbers_as_text(struct call *call, const struct result *results, size_t count)
 {
-    uint8_t *start = work_take(call_work(call), 2 + count * (JSON_NUMBER_MAX + 1)), *at = start;
+    const struct bytes null = bytes_of_text("null");
+    size_t size = 2;
+    for (size_t i = 0; i < count; i++)
+        size += 1 + (results[i].type == RESULT_TEXT ? results[i].text : null).size;
+    uint8_t *start = work_take(call_work(call), size), *at = start;
     if (start == NULL) return;
     *at++ = '[';
     for (size_t i = 0; i < count; i++) {
         if (i > 0) *at++ = ',';
-        at =
-            bytes_put(at, results[i].type == RESULT_TEXT ? results[i].text : bytes_of_text("null"));
+        at = bytes_put(at, results[i].type == RESULT_TEXT ? results[i].text : null);
     }
     *at++ = ']';
     answer_bytes(&call->answer, bytes_of(start, (size_t)(at - start)));

@@ -204,7 +204,7 @@ static void remove_match(struct run *run, const struct match *match)
         index++;
     remove_children(match->parent, index, 1);
     for (int form = 0; form < FORMS; form++)
-        cr_assert(json_remove(run->shelves[form].collection, match->nodes[form]));
+        json_remove(run->shelves[form].collection, match->nodes[form]);
 }
 
 static void edit(struct run *run, const struct match *match)
@@ -302,6 +302,29 @@ static struct buffer with_items(uint32_t count)
         put_text(&text, i > 0 ? ",{\"id\":12345}" : "{\"id\":0}");
     put_text(&text, "],\"after\":2}");
     return text;
+}
+
+Test(document, edits_of_all_items_do_not_search_for_each)
+{
+    enum { ITEMS = 600, STEPS_EACH = 150 }; /* most are for moving the text behind the item */
+    struct shelf shelf;
+    struct json_node root, items, item, *kept[ITEMS];
+    struct buffer text = with_items(ITEMS);
+    shelf_init(&shelf, TYPE_JSON, 1);
+    struct collection *document = shelf_open(&shelf);
+    json_set_root(document, buffer_view(&text));
+    json_root(document, &root);
+    cr_assert(json_member(document, &root, bytes_of_text("\"items\""), &items));
+    struct json_walk walk = json_walk(document, &items, 0);
+    for (size_t i = 0; json_next(document, &walk, &item); i++)
+        kept[i] = json_keep(document, &item);
+    for (size_t i = ITEMS; i-- > 0;)
+        json_replace(document, kept[i], bytes_of_text("{\"id\":1234}"));
+    cr_expect(collection_is_small(document));
+    cr_expect_lt(work_steps(shelf.work), (uint64_t)ITEMS * STEPS_EACH);
+    cr_assert_eq(shelf_close(&shelf), OK);
+    shelf_deinit(&shelf);
+    buffer_deinit(&text);
 }
 
 Test(document, an_append_costs_what_it_touches)

@@ -333,6 +333,13 @@ struct collection {
     struct string_head string; /* of a type that uses paged_string.h */
 };
 
+/* Returns whether the work goes on. If the data read is not `sound`, the work ends with ERR_CORRUPT. */
+static inline bool collection_expect(struct collection *collection, bool sound)
+{
+    struct work *work = collection->parts.work;
+    return sound ? work->err == OK : work_fail(work, ERR_CORRUPT);
+}
+
 /* Consumes the header that all large values begin with. False: it is malformed. */
 bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TREES]);
 

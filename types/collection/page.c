@@ -57,11 +57,14 @@ static void set_arrays(struct page *page, void *memory, uint32_t capacity)
 
 static struct page *page_with(struct work *work, uint8_t height, uint32_t capacity)
 {
+    /* Pages of one size can all replace each other. But a large work must not keep 4 KB for a leaf of a few items. */
+    enum { LARGE_WORK_BYTES = 16 << 20, FEW_ITEMS = 20 };
+    bool is_tight = work->bytes > LARGE_WORK_BYTES && height == 0 && capacity <= FEW_ITEMS;
+    if (!is_tight && capacity < PAGE_CAPACITY) capacity = PAGE_CAPACITY;
     struct page *page = work->free_pages;
-    if (page != NULL && capacity <= PAGE_CAPACITY) {
+    if (page != NULL && capacity <= page->capacity) {
         work->free_pages = page->next;
     } else {
-        if (capacity < PAGE_CAPACITY) capacity = PAGE_CAPACITY;
         page = work_take(work, sizeof *page + arrays_size(capacity));
         if (page == NULL) return NULL;
         set_arrays(page, page + 1, capacity);

@@ -44,7 +44,7 @@ static bool read_entry(struct collection *stream, struct item *item, struct stre
     entry->count = 0;
     while (take_string(&rest, &string))
         entry->count++;
-    return stream_expect(stream, rest.size == 0 && entry->count > 0 && entry->count % 2 == 0) &&
+    return collection_expect(stream, rest.size == 0 && entry->count > 0 && entry->count % 2 == 0) &&
         work_spend(stream->parts.work, entry->count / 2);
 }
 

@@ -16,43 +16,20 @@ enum {
     /* A read by a group changes records in two places, and most are a few bytes. */
     GROUPS_LEAF_BYTES = LEAF_BYTES / 2,
     GROUPS_LEAVES_KEPT = 4,
-    /* A number of a key that is below this is one byte. Others are that with their size added, and then big-endian. */
-    KEY_LONG = 0xf7,
 };
-
-bool stream_expect(struct collection *stream, bool sound)
-{
-    if (!sound) work_fail(stream->parts.work, ERR_CORRUPT);
-    return stream->parts.work->err == OK;
-}
 
 /* ---- numbers ---- */
 
 void stream_key_add(struct stream_key *key, uint64_t number)
 {
-    size_t size = number <= KEY_LONG ? 0 : (size_t)(71 - __builtin_clzll(number)) / 8;
-    ASSERT(key->size + 1 + sizeof number <= sizeof key->at);
-    key->at[key->size++] = (uint8_t)(size == 0 ? number : KEY_LONG + size);
-    if (size > 0) store_u64_be(key->at + key->size, number << (64 - 8 * size));
-    key->size += size;
+    ASSERT(key->size + SORTABLE_MAX <= sizeof key->at);
+    key->size += sortable_put(key->at + key->size, number);
 }
 
 void stream_key_add_id(struct stream_key *key, struct stream_id id)
 {
     stream_key_add(key, id.ms);
     stream_key_add(key, id.sequence);
-}
-
-bool stream_key_take(struct bytes *rest, uint64_t *number_out)
-{
-    if (rest->size == 0) return false;
-    size_t size = rest->at[0] <= KEY_LONG ? 0 : (size_t)rest->at[0] - KEY_LONG;
-    if (size >= rest->size) return false;
-    *number_out = size == 0 ? rest->at[0] : 0;
-    for (size_t i = 1; i <= size; i++)
-        *number_out = *number_out << 8 | rest->at[i];
-    *rest = bytes_skip(*rest, 1 + size);
-    return true;
 }
 
 bool stream_numbers_take(struct bytes *rest, size_t count, uint64_t *numbers_out)
@@ -152,7 +129,7 @@ static void become_large(struct collection *stream)
         const struct page *leaf = tree->root;
         *tree = (struct tree){.parts = tree->parts, .ranked = true, .leaf_bytes = tree->leaf_bytes};
         for (uint32_t i = 0; leaf != NULL && i < leaf->count; i++) {
-            if (!stream_expect(stream, leaf->items[i].whole && leaf->items[i].value_part == 0))
+            if (!collection_expect(stream, leaf->items[i].whole && leaf->items[i].value_part == 0))
                 return;
             append(tree, &leaf->items[i]);
         }
@@ -255,9 +232,9 @@ struct item *stream_record_take(struct collection *stream, int tree,
         !bytes_have_prefix(item->member, stream_key_bytes(prefix)))
         return NULL;
     struct bytes rest = bytes_skip(item->member, prefix->size);
-    bool sound = item->whole && stream_key_take(&rest, &id.ms) &&
-        stream_key_take(&rest, &id.sequence) && rest.size == 0;
-    if (!stream_expect(stream, sound) || !is_within(id, span)) return NULL;
+    bool sound = item->whole && sortable_take(&rest, &id.ms) &&
+        sortable_take(&rest, &id.sequence) && rest.size == 0;
+    if (!collection_expect(stream, sound) || !is_within(id, span)) return NULL;
     *id_out = id;
     *(back ? &span->last : &span->first) = id;
     if (!(back ? stream_id_decrement(&span->last) : stream_id_increment(&span->first)))
@@ -269,7 +246,7 @@ uint64_t stream_record_rank(struct collection *stream, int tree, struct bytes ke
 {
     (void)seek(stream, tree, key);
     uint64_t rank = tree_position(&stream->trees[tree]);
-    return stream_expect(stream, rank <= stream->trees[tree].count) ? rank : 0;
+    return collection_expect(stream, rank <= stream->trees[tree].count) ? rank : 0;
 }
 
 /* ---- changing records ---- */
@@ -297,7 +274,7 @@ void stream_record_remove(struct collection *stream, int tree)
 
 void stream_record_cut(struct collection *stream, int tree, uint64_t first, uint64_t end)
 {
-    if (!stream_expect(stream, first <= end) || first == end) return;
+    if (!collection_expect(stream, first <= end) || first == end) return;
     tree_cut(&stream->trees[tree], first, end - first);
     stream->changed = true;
 }

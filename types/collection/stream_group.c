@@ -58,7 +58,7 @@ static uint64_t count_between(
     struct collection *stream, struct stream_key from, struct stream_key end)
 {
     uint64_t first = rank_of(stream, from), behind = rank_of(stream, end);
-    return stream_expect(stream, first <= behind) ? behind - first : 0;
+    return collection_expect(stream, first <= behind) ? behind - first : 0;
 }
 
 static struct item *find(struct collection *stream, struct stream_key key)
@@ -70,10 +70,10 @@ static struct item *find(struct collection *stream, struct stream_key key)
 static bool read_numbers(struct collection *stream, struct item *item, size_t count,
     uint64_t *numbers_out, struct bytes *tail_out)
 {
-    if (item == NULL) return stream_expect(stream, false);
+    if (item == NULL) return collection_expect(stream, false);
     if (!parts_read_value(&stream->parts, item)) return false;
     struct bytes rest = item->value;
-    if (!stream_expect(stream, stream_numbers_take(&rest, count, numbers_out))) return false;
+    if (!collection_expect(stream, stream_numbers_take(&rest, count, numbers_out))) return false;
     if (tail_out != NULL) *tail_out = rest;
     return true;
 }
@@ -85,7 +85,7 @@ static bool read_extended(
     struct bytes tail = {0};
     return read_numbers(stream, item, count, numbers_out, &tail) &&
         (tail.size == 0 ||
-            stream_expect(stream, stream_numbers_take(&tail, 2, numbers_out + count)));
+            collection_expect(stream, stream_numbers_take(&tail, 2, numbers_out + count)));
 }
 
 static void put(struct collection *stream, struct bytes key, struct bytes value)
@@ -100,7 +100,7 @@ static void put(struct collection *stream, struct bytes key, struct bytes value)
 /* A record that has to be there. */
 static void drop(struct collection *stream, struct bytes key)
 {
-    if (stream_expect(stream, stream_record_find(stream, GROUPS, key) != NULL))
+    if (collection_expect(stream, stream_record_find(stream, GROUPS, key) != NULL))
         stream_record_remove(stream, GROUPS);
 }
 
@@ -145,7 +145,7 @@ static uint64_t number_in(struct collection *stream, struct item *item)
 {
     uint64_t number = 0;
     return item != NULL && read_numbers(stream, item, 1, &number, NULL) &&
-            stream_expect(stream, number != 0)
+            collection_expect(stream, number != 0)
         ? number
         : 0;
 }
@@ -276,11 +276,11 @@ bool stream_queue_next(struct collection *stream, uint64_t group, struct stream_
     const struct item *item = stream_record_from(stream, GROUPS, stream_key_bytes(&key), true);
     if (item == NULL) return false;
     struct bytes rest = item->member;
-    for (size_t i = 0; i < 5 && stream_key_take(&rest, &numbers[i]); i++)
+    for (size_t i = 0; i < 5 && sortable_take(&rest, &numbers[i]); i++)
         continue;
     if (numbers[0] != group) return false;
     struct stream_id id = {numbers[3], numbers[4]};
-    return stream_expect(stream, stream_pending_find(stream, group, id, pending));
+    return collection_expect(stream, stream_pending_find(stream, group, id, pending));
 }
 
 /* ---- consumers ---- */

@@ -2,30 +2,27 @@
 #define TYPES_COLLECTION_STREAM_INTERNAL_H
 
 #include "types/collection/internal.h"
+#include "types/collection/sortable.h"
 
 /* stream_form.c has a stream's value and its two trees of *records*, each a key with a value; stream.c keeps entries in
  * one of them, and stream_group.c all else in the other. */
 
 enum { ENTRIES = BY_RANK, GROUPS = BY_MEMBER };
 
-/* An order-preserving encoding of numbers as a key: at most three numbers and an id. */
+/* At most three numbers and an id, each by sortable_put(). */
 struct stream_key {
     size_t size;
-    uint8_t at[5 * (1 + sizeof(uint64_t))];
+    uint8_t at[5 * SORTABLE_MAX];
 };
 
 void stream_key_add(struct stream_key *key, uint64_t number);
 void stream_key_add_id(struct stream_key *key, struct stream_id id);
-/* Takes a number off the front of a key's bytes. */
-bool stream_key_take(struct bytes *rest, uint64_t *number_out);
 
 static inline struct bytes stream_key_bytes(const struct stream_key *key)
 {
     return bytes_of(key->at, key->size);
 }
 
-/* Returns whether the work goes on. If the data read is not valid (`sound`), the work ends with ERR_CORRUPT. */
-bool stream_expect(struct collection *stream, bool sound);
 /* Takes varints off the front. */
 bool stream_numbers_take(struct bytes *rest, size_t count, uint64_t *numbers_out);
 /* Writes varints and then `tail` to the work's memory. No bytes: the work has ended. */

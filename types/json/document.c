@@ -11,22 +11,40 @@ void json_root(struct collection *document, struct json_node *root_out)
         .edits = records_edits(document), .text = record.text, .record = record.text};
 }
 
+/* Returns what the node is now; no text: the work has ended. */
+/* NOLINTNEXTLINE(misc-no-recursion): as deep as the node */
+static struct json_node find_again(struct collection *document, const struct json_node *node)
+{
+    struct json_node found = {0}, *parent = node->parent;
+    if (parent == NULL) {
+        json_root(document, &found);
+    } else if (!json_refresh(document, parent)) {
+        return found;
+    } else if (is_mark(parent->text)) {
+        (void)collection_expect(document,
+            node->name.size > 0 ? json_member(document, parent, node->name, &found)
+                                : json_item(document, parent, node->index, &found));
+    } else if (collection_expect(document, node->offset < parent->text.size)) {
+        found = *parent;
+        found.text = bytes_skip(parent->text, node->offset);
+        found.text.size = json_text_size(found.text);
+        (void)work_spend(json_work(document), 1 + found.text.size / BYTES_PER_COPY_STEP);
+    }
+    return found;
+}
+
 /* NOLINTNEXTLINE(misc-no-recursion): as deep as the node */
 bool json_refresh(struct collection *document, struct json_node *node)
 {
-    if (node->edits != records_edits(document)) {
-        struct json_node found = {0};
-        if (node->parent == NULL) {
-            json_root(document, &found);
-        } else if (node->name.size > 0 ? !json_member(document, node->parent, node->name, &found)
-                                       : !json_item(document, node->parent, node->index, &found)) {
-            found.text.size = 0;
-        }
-        node->edits = records_edits(document);
+    bool is_stale = node->edits != records_edits(document) &&
+        (!is_mark(node->text) || records_have_moved(document, node->edits));
+    if (is_stale) {
+        struct json_node found = find_again(document, node);
         node->text = found.text;
         node->record = found.record;
         node->position = found.position;
     }
+    node->edits = records_edits(document);
     return node->text.size > 0 && json_work(document)->err == OK;
 }
 
@@ -114,6 +132,7 @@ static bool next_child(
     }
     *child_out = child_of(walk->node, walk->index);
     if (!take_child(document, walk, &child_out->name, &child_out->text)) return false;
+    child_out->offset = (uint32_t)(child_out->text.at - walk->node->text.at);
     return child_out->depth <= JSON_DEPTH_MAX || work_fail(json_work(document), ERR_CORRUPT);
 }
 

@@ -7,7 +7,7 @@
  * (records.c). This interface hides the difference. As in collection.h, the first error ends the work, and all calls
  * then do nothing and find nothing. */
 
-/* A value in a document. It stays usable across edits: each function finds it again by its names and indexes. */
+/* A value in a document. It stays usable across edits inside it or behind it: each function finds it again. */
 struct json_node {
     struct json_node *parent; /* NULL: it is the root */
     struct bytes name; /* in an object, with its quotes */
@@ -15,8 +15,9 @@ struct json_node {
     uint32_t depth; /* the number of its ancestors */
 
     /* Only for the files that implement this header: */
+    uint32_t offset; /* in its parent's text, if that is no mark */
     uint32_t edits; /* of the document, when the next three were set */
-    struct bytes text; /* canonical, or the mark of a container in pages; empty: it is gone */
+    struct bytes text; /* canonical, or the mark of a container in pages */
     struct bytes record; /* the stored text that contains it */
     uint64_t position; /* of that record in the tree */
     struct json_node *kept; /* see json_keep() */
@@ -62,8 +63,8 @@ void json_emit(struct collection *document, struct json_node *node, uint8_t *at,
 /* Creates the document, or replaces all of it. */
 void json_set_root(struct collection *document, struct bytes text);
 void json_replace(struct collection *document, struct json_node *node, struct bytes text);
-/* Removing the root clears the document. False: the node was gone. */
-bool json_remove(struct collection *document, struct json_node *node);
+/* Removing the root clears the document. */
+void json_remove(struct collection *document, struct json_node *node);
 /* Replaces a member of an object, or adds it at the end. */
 void json_put(struct collection *document, struct json_node *object, struct bytes quoted_name,
     struct bytes text);
@@ -73,8 +74,8 @@ void json_insert(struct collection *document, struct json_node *array, uint64_t 
 /* Removes existing items of an array. */
 void json_cut(struct collection *document, struct json_node *array, uint64_t first, uint64_t count);
 
-/* Compares two nodes of one selection in document order, where a node precedes its descendants. An edit changes the
- * indexes only of later nodes, so a command edits its matches from the last to the first. */
+/* Compares two nodes of one selection in document order, where a node precedes its descendants. An edit moves
+ * only later nodes, so a command edits its matches from the last to the first. */
 int json_compare(const struct json_node *left, const struct json_node *right);
 
 #endif

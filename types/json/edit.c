@@ -9,10 +9,11 @@ static struct bytes between(const uint8_t *from, const uint8_t *to)
     return bytes_of(from, (size_t)(to - from));
 }
 
-/* Replaces `old`, a part of the node's record, by the concatenation of the pieces. */
-static void splice(struct collection *document, const struct json_node *node, struct bytes old,
+/* Replaces `old`, a part of the node's text, by the concatenation of the pieces. */
+static void splice(struct collection *document, struct json_node *node, struct bytes old,
     const struct bytes *pieces, size_t count)
 {
+    const uint64_t position = node->position;
     size_t size = 0;
     for (size_t i = 0; i < count; i++)
         size += pieces[i].size;
@@ -20,11 +21,18 @@ static void splice(struct collection *document, const struct json_node *node, st
     if (at == NULL) return;
     for (size_t i = 0; i < count; at += pieces[i++].size)
         progress_copy(at, pieces[i].at, pieces[i].size);
-    records_end_splice(document);
+    struct bytes record = records_end_splice(document);
+    /* the next edit then need not look for the ends of the containers that it shares with this one */
+    for (; record.size > 0 && node != NULL && node->position == position; node = node->parent) {
+        node->text = bytes_of(
+            record.at + (node->text.at - node->record.at), node->text.size - old.size + size);
+        node->record = record;
+        node->edits = records_edits(document);
+    }
 }
 
 /* Removes adjacent children of a container in text, with one comma beside them. */
-static void remove_text(struct collection *document, const struct json_node *container,
+static void remove_text(struct collection *document, struct json_node *container,
     const uint8_t *from, const uint8_t *to)
 {
     struct bytes children = json_text_children(container->text);
@@ -54,10 +62,10 @@ void json_replace(struct collection *document, struct json_node *node, struct by
     splice(document, node, node->text, &text, 1);
 }
 
-bool json_remove(struct collection *document, struct json_node *node)
+void json_remove(struct collection *document, struct json_node *node)
 {
     struct json_node *parent = node->parent;
-    if (!json_refresh(document, node)) return false;
+    if (!json_refresh(document, node)) return;
     if (parent == NULL) {
         records_set_root(document, bytes_of("", 0));
     } else if (is_mark(parent->text)) {
@@ -67,7 +75,6 @@ bool json_remove(struct collection *document, struct json_node *node)
         size_t name_size = node->name.size > 0 ? node->name.size + 1 : 0;
         remove_text(document, parent, node->text.at - name_size, node->text.at + node->text.size);
     }
-    return true;
 }
 
 void json_put(struct collection *document, struct json_node *object, struct bytes quoted_name,

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/progress.h"
 #include "types/collection/form.h"
+#include "types/collection/sortable.h"
 
 /* A small document's value is its canonical text. A large one's header ends with the varint of its highest container
  * id. A mark is its first byte and the varint of such an id. A container has a higher id than the one that it is in.
@@ -11,7 +12,7 @@
  *   BY_RANK     id | number      a record. The root is the only child of container 0
  *   BY_MEMBER   id | name        the member of that name's record in BY_RANK
  *
- * Ids and numbers in members sort as numbers (put_number()). So the children of a container are adjacent, and an index
+ * Ids and numbers in members sort as numbers (sortable_put()). So the children of a container are adjacent, and an index
  * is a difference of positions. Members of an object get rising numbers. All items of an array have the number 0, so
  * only their positions order them, and an insertion renumbers nothing.
  *
@@ -24,11 +25,8 @@
 
 enum {
     SIZE_FACTOR = 8,
-    NUMBER_LONG = 0xf0,
-    NUMBER_MAX = 9,
-    KEY_MAX = 2 * NUMBER_MAX,
+    KEY_MAX = 2 * SORTABLE_MAX,
     MARK_MAX = 1 + VARINT_MAX,
-    ABOVE_NUMBERS = 0xff,
     LEAVES_KEPT = 8, /* a path comes back to the leaves of its containers */
     RECORDS_PER_WRITE = 1 << 12,
     SPLICE_SLACK = 256,
@@ -44,6 +42,7 @@ struct unsplit {
 struct document {
     uint64_t last_id;
     uint32_t edits;
+    uint32_t moved_at; /* `edits` after the last one that has added or removed records */
     struct record
         open; /* the last edited record, which the tree lacks; or all of a small document */
     uint8_t *buffer; /* of `open`, if edits may change it in place */
@@ -70,45 +69,27 @@ uint32_t records_edits(const struct collection *document)
     return state_of(document)->edits;
 }
 
-static bool expect(struct collection *document, bool sound)
+bool records_have_moved(const struct collection *document, uint32_t since)
 {
-    return sound ? json_work(document)->err == OK : work_fail(json_work(document), ERR_CORRUPT);
+    return state_of(document)->moved_at > since;
 }
 
 /* ---- keys ---- */
-
-static size_t put_number(uint8_t *at, uint64_t number)
-{
-    size_t size = number < NUMBER_LONG ? 0 : (size_t)(71 - __builtin_clzll(number)) / 8;
-    at[0] = (uint8_t)(size == 0 ? number : NUMBER_LONG + size);
-    for (size_t i = size; i > 0; i--, number >>= 8)
-        at[i] = (uint8_t)number;
-    return 1 + size;
-}
-
-static uint64_t take_number(struct bytes *rest)
-{
-    uint64_t number = rest->size > 0 ? bytes_take(rest, 1).at[0] : 0;
-    if (number < NUMBER_LONG) return number;
-    size_t size = number - NUMBER_LONG;
-    for (number = 0; size > 0 && rest->size > 0; size--)
-        number = number << 8 | bytes_take(rest, 1).at[0];
-    return number;
-}
 
 static struct bytes record_key(struct work *work, uint64_t id, uint64_t number)
 {
     uint8_t *at = work_take(work, KEY_MAX);
     if (at == NULL) return bytes_of("", 0);
-    size_t size = put_number(at, id);
-    return bytes_of(at, size + put_number(at + size, number));
+    size_t size = sortable_put(at, id);
+    return bytes_of(at, size + sortable_put(at + size, number));
 }
 
-static struct bytes name_key(struct work *work, uint64_t id, struct bytes name)
+/* `at` has room for the key; NULL: it is made in the work's memory. */
+static struct bytes name_key(struct work *work, uint8_t *at, uint64_t id, struct bytes name)
 {
-    uint8_t *at = work_take(work, NUMBER_MAX + name.size);
+    if (at == NULL) at = work_take(work, SORTABLE_MAX + name.size);
     if (at == NULL) return bytes_of("", 0);
-    size_t size = put_number(at, id);
+    size_t size = sortable_put(at, id);
     (void)bytes_put(at + size, name);
     return bytes_of(at, size + name.size);
 }
@@ -118,7 +99,7 @@ static uint64_t id_of(struct collection *document, struct bytes mark)
     struct bytes rest = bytes_skip(mark, 1);
     uint64_t id = 0;
     bool sound = varint_take(&rest, &id) && id > 0 && id <= state_of(document)->last_id;
-    return expect(document, sound) ? id : 0;
+    return collection_expect(document, sound) ? id : 0;
 }
 
 /* Returns BY_RANK, for a call that moves its cursor. */
@@ -131,9 +112,9 @@ static struct tree *ranks_of(struct collection *document)
 /* Moves the cursor before or behind all children of a container, into a leaf that may have such a child. */
 static struct tree *seek_edge(struct collection *document, uint64_t id, int side)
 {
-    uint8_t at[NUMBER_MAX + 1];
-    size_t size = put_number(at, id);
-    if (side == BACK) at[size++] = ABOVE_NUMBERS;
+    uint8_t at[KEY_MAX];
+    size_t size = sortable_put(at, id);
+    if (side == BACK) size += sortable_put(at + size, UINT64_MAX);
     (void)tree_seek(ranks_of(document), 0, bytes_of(at, size));
     return ranks_of(document);
 }
@@ -181,8 +162,8 @@ static void insert(struct collection *document, uint64_t id, struct bytes key, s
     tree_insert(ranks_of(document), (struct item){.member = key, .value = record});
     state_of(document)->span_id = 0;
     if (name.size == 0) return;
-    struct bytes member = name_key(json_work(document), id, name);
-    if (expect(document, !tree_seek(names, 0, member)))
+    struct bytes member = name_key(json_work(document), NULL, id, name);
+    if (collection_expect(document, !tree_seek(names, 0, member)))
         tree_insert(names, (struct item){.member = member, .value = key});
 }
 
@@ -229,7 +210,7 @@ struct record_span records_span(struct collection *document, struct bytes mark)
     }
     bool sound =
         state->span.first <= state->span.end && state->span.end <= document->trees[BY_RANK].count;
-    return expect(document, sound) ? state->span : (struct record_span){0};
+    return collection_expect(document, sound) ? state->span : (struct record_span){0};
 }
 
 /* NULL: the work has ended. */
@@ -237,20 +218,21 @@ static struct item *item_at(struct collection *document, uint64_t position)
 {
     struct document *state = state_of(document);
     struct tree *ranks = &document->trees[BY_RANK];
-    if (!expect(document, position < ranks->count) || !work_spend(json_work(document), 1))
+    if (!collection_expect(document, position < ranks->count) ||
+        !work_spend(json_work(document), 1))
         return NULL;
     if (state->cursor != position + 1 && work_spend(json_work(document), STEPS_TO_FIND))
         tree_seek_position(ranks, position);
     state->cursor = position + 2;
     struct item *item = tree_next(ranks);
-    return expect(document, item != NULL && item->whole) ? item : NULL;
+    return collection_expect(document, item != NULL && item->whole) ? item : NULL;
 }
 
 static uint64_t number_of(const struct item *item)
 {
     struct bytes rest = item->member;
-    (void)take_number(&rest);
-    return take_number(&rest);
+    uint64_t id, number;
+    return sortable_take(&rest, &id) && sortable_take(&rest, &number) ? number : 0;
 }
 
 struct record records_read(struct collection *document, uint64_t position)
@@ -261,8 +243,8 @@ struct record records_read(struct collection *document, uint64_t position)
     if (item == NULL) return (struct record){.text = bytes_of("", 0)};
     struct record record = {.text = open->text, .position = position, .number = number_of(item)};
     if (open->text.size > 0 && open->position == position) return record;
-    bool is_read =
-        parts_read_value(&document->parts, item) && expect(document, item->value.size > 0);
+    bool is_read = parts_read_value(&document->parts, item) &&
+        collection_expect(document, item->value.size > 0);
     record.text = is_read ? item->value : bytes_of("", 0);
     return record;
 }
@@ -271,16 +253,18 @@ struct record records_read(struct collection *document, uint64_t position)
 static const struct item *seek_name(struct collection *document, uint64_t id, struct bytes name)
 {
     struct tree *names = &document->trees[BY_MEMBER];
-    if (!tree_seek(names, 0, name_key(json_work(document), id, name))) return NULL;
+    uint8_t room[SORTABLE_MAX + NEAR_MAX];
+    struct bytes key = name_key(json_work(document), name.size <= NEAR_MAX ? room : NULL, id, name);
+    if (!tree_seek(names, 0, key)) return NULL;
     const struct item *item = &names->leaf->items[names->leaf->index];
-    return expect(document, item->value_part == 0) ? item : NULL;
+    return collection_expect(document, item->value_part == 0) ? item : NULL;
 }
 
 bool records_find(
     struct collection *document, struct bytes mark, struct bytes name, struct record *record_out)
 {
     const struct item *item = seek_name(document, enter(document, mark), name);
-    if (item == NULL || !expect(document, tree_seek(ranks_of(document), 0, item->value)))
+    if (item == NULL || !collection_expect(document, tree_seek(ranks_of(document), 0, item->value)))
         return false;
     uint64_t position = tree_position(ranks_of(document));
     state_of(document)->cursor = position + 1;
@@ -292,10 +276,11 @@ struct bytes records_value(
     struct collection *document, struct bytes mark, struct bytes record, struct bytes *name_out)
 {
     *name_out = bytes_take(&record, mark.at[0] == MARK_OBJECT ? json_text_size(record) : 0);
-    if (!expect(document, record.size > (name_out->size > 0))) return bytes_of("", 0);
+    if (!collection_expect(document, record.size > (name_out->size > 0))) return bytes_of("", 0);
     struct bytes value = bytes_skip(record, name_out->size > 0);
     /* so no container is inside itself */
-    if (is_mark(value) && !expect(document, id_of(document, value) > id_of(document, mark)))
+    if (is_mark(value) &&
+        !collection_expect(document, id_of(document, value) > id_of(document, mark)))
         value.size = 0;
     return value;
 }
@@ -325,9 +310,11 @@ static void close_record(struct collection *document)
     state->capacity = 0;
 }
 
-static void note_edit(struct collection *document)
+static void note_edit(struct collection *document, bool moves_records)
 {
-    state_of(document)->edits++;
+    struct document *state = state_of(document);
+    state->edits++;
+    if (moves_records) state->moved_at = state->edits;
     document->changed = true;
 }
 
@@ -351,7 +338,7 @@ void records_set_root(struct collection *document, struct bytes text)
     uint32_t edits = records_edits(document);
     collection_clear(document);
     *state_of(document) = (struct document){.edits = edits, .open.text = text};
-    note_edit(document);
+    note_edit(document, true);
 }
 
 uint8_t *records_begin_splice(
@@ -364,25 +351,27 @@ uint8_t *records_begin_splice(
     if (state->open.position != node->position) close_record(document);
     if (!work_spend(json_work(document), STEPS_TO_FIND + total / BYTES_PER_COPY_STEP)) return NULL;
     if (record.at != state->buffer || total > state->capacity) {
-        state->buffer = work_take(json_work(document), total + SPLICE_SLACK);
-        state->capacity = state->buffer != NULL ? total + SPLICE_SLACK : 0;
+        /* most records of a large document are edited once */
+        size_t capacity = total + (record.at == state->buffer ? SPLICE_SLACK : 0);
+        state->buffer = work_take(json_work(document), capacity);
+        state->capacity = state->buffer != NULL ? capacity : 0;
         if (state->buffer == NULL) return NULL;
         memcpy(state->buffer, record.at, offset);
     }
     memmove(state->buffer + offset + size, old.at + old.size, total - offset - size);
     state->open =
         (struct record){.text = bytes_of(state->buffer, total), .position = node->position};
-    note_edit(document);
+    note_edit(document, false);
     return state->buffer + offset;
 }
 
-void records_end_splice(struct collection *document)
+struct bytes records_end_splice(struct collection *document)
 {
     struct document *state = state_of(document);
     size_t most = collection_plain_max(document);
     if (!document->parts.large) {
         check_form(document, most);
-        return;
+        return state->open.text;
     }
     struct bytes value = state->open.text, name = bytes_of("", 0);
     size_t first = value.at[0] == '"' ? json_text_size(value) : value.size;
@@ -390,9 +379,10 @@ void records_end_splice(struct collection *document)
         name = bytes_take(&value, first);
         value = bytes_skip(value, 1);
     }
-    if (value.size <= most / SIZE_FACTOR || !is_container(value)) return;
+    if (value.size <= most / SIZE_FACTOR || !is_container(value)) return state->open.text;
     state->open.text = record_for(document, name, value, 0);
     state->capacity = 0;
+    return bytes_of("", 0);
 }
 
 void records_insert_item(
@@ -412,7 +402,7 @@ void records_insert_item(
     insert(document, id, record_key(json_work(document), id, 0), bytes_of("", 0), text);
     state_of(document)->span_id = id;
     state_of(document)->span.end++;
-    note_edit(document);
+    note_edit(document, true);
 }
 
 void records_add_member(
@@ -423,16 +413,16 @@ void records_add_member(
     uint64_t id = id_of(document, mark);
     struct bytes key = record_key(json_work(document), id, last != NULL ? number_of(last) + 1 : 0);
     close_record(document);
-    if (expect(document, !tree_seek(ranks_of(document), 0, key)))
+    if (collection_expect(document, !tree_seek(ranks_of(document), 0, key)))
         insert(document, id, key, name, text);
-    note_edit(document);
+    note_edit(document, true);
 }
 
 /* NOLINTNEXTLINE(misc-no-recursion): up to JSON_DEPTH_MAX */
 static void remove_children(
     struct collection *document, struct bytes mark, struct record_span span, uint32_t depth)
 {
-    if (!expect(document, depth <= JSON_DEPTH_MAX)) return;
+    if (!collection_expect(document, depth <= JSON_DEPTH_MAX)) return;
     for (uint64_t position = span.first; position < span.end; position++) {
         struct item *item = item_at(document, position);
         if (item != NULL && item->value_part != 0 && mark.at[0] == MARK_ARRAY)
@@ -440,7 +430,7 @@ static void remove_children(
         if (item == NULL || !parts_read_value(&document->parts, item)) return;
         struct bytes name, value = records_value(document, mark, item->value, &name);
         if (name.size > 0 &&
-            expect(document, seek_name(document, id_of(document, mark), name) != NULL))
+            collection_expect(document, seek_name(document, id_of(document, mark), name) != NULL))
             tree_remove(&document->trees[BY_MEMBER]);
         /* its records are behind these, whose positions therefore stay */
         if (is_mark(value))
@@ -455,7 +445,7 @@ void records_remove(struct collection *document, struct bytes mark, struct recor
 {
     close_record(document);
     remove_children(document, mark, span, 0);
-    note_edit(document);
+    note_edit(document, true);
 }
 
 /* ---- the value ---- */

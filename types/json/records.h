@@ -25,11 +25,13 @@ struct record {
     uint64_t number; /* of a member: it grows with the order of members */
 };
 
-/* Finds a node again if the document has changed since (document.c). False: it is gone, or the work has ended. */
+/* Finds a node again if the document has changed since (document.c). False: the work has ended. */
 bool json_refresh(struct collection *document, struct json_node *node);
 
 /* Returns the number of changes so far. Each makes positions and texts that were read before it out of date. */
 uint32_t records_edits(const struct collection *document);
+/* Returns whether a change behind the first `since` has added or removed records. Only those affect marks. */
+bool records_have_moved(const struct collection *document, uint32_t since);
 struct record_span records_span(struct collection *document, struct bytes mark);
 struct record records_read(struct collection *document, uint64_t position);
 /* False: the object has no such member. */
@@ -49,7 +51,8 @@ void records_set_root(struct collection *document, struct bytes text);
  * calls records_end_splice(). NULL: the work has ended. */
 uint8_t *records_begin_splice(
     struct collection *document, const struct json_node *node, struct bytes old, size_t size);
-void records_end_splice(struct collection *document);
+/* Returns the record's new text, or none if it was split. */
+struct bytes records_end_splice(struct collection *document);
 /* Inserts an item before the one with this index. */
 void records_insert_item(
     struct collection *document, struct bytes mark, uint64_t index, struct bytes text);

@@ -120,6 +120,7 @@ GET k attic -> `{{"b":{{"b":{{"f":3}},"f":3}}}}`
 MERGE k name.first 1 -> None
 MERGE absent a 1 -> !ERR new objects must be created at the root
 
+GET k $.tags[-99,99] -> `["a"]`
 DEL k $.tags[2,0,2] -> 2
 GET k tags -> `["b"]`
 SET k cellar.cellar 1 -> 'OK'
@@ -269,6 +270,19 @@ def test_an_append_logs_what_it_touches() -> None:
         eventually(lambda: metric(node, "collection_parts") > 0, what="pages")
         client.must("JSON.SET", "k", "$", "{}")
         eventually(lambda: metric(node, "collection_parts") == 0, what="the removal of all pages")
+
+
+@labels("long")
+def test_one_command_edits_many_matches() -> None:
+    count = 1_000_000
+    with Node() as node:
+        client = node.client()
+        client.must("JSON.SET", "k", "$", compact({"items": [9] * count}))
+        check(client.cmd("JSON.NUMINCRBY", "k", "$.items[*]", 1) == compact([10] * count))
+        check(client.must("JSON.GET", "k") == compact({"items": [10] * count}))
+        client.must("JSON.SET", "k", "$", compact([{"n": 1, "text": "x" * 170}] * (count // 2)))
+        check(client.cmd("JSON.NUMINCRBY", "k", "$[*].n", 1) == compact([2] * (count // 2)))
+        check(client.must("JSON.GET", "k") == compact([{"n": 2, "text": "x" * 170}] * (count // 2)))
 
 
 def test_through_a_follower() -> None:
