@@ -83,7 +83,7 @@ struct history {
 };
 
 /* An empty history; free it with history_deinit(). */
-void sim_history_init(struct history *history); /* libedit has a history_init() */
+void sim_history_init(struct history *history);
 void history_deinit(struct history *history);
 /* Removes the operations and keeps the values. */
 void history_clear(struct history *history);

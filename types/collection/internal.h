@@ -2,6 +2,7 @@
 #define TYPES_COLLECTION_INTERNAL_H
 
 #include "base/varint.h"
+#include "types/collection/sortable.h"
 #include "types/collection/stream.h"
 
 /* work.c has memory and steps; page.c the bytes of pages; parts.c reads and writes a collection's parts; tree.c makes

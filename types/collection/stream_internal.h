@@ -2,7 +2,6 @@
 #define TYPES_COLLECTION_STREAM_INTERNAL_H
 
 #include "types/collection/internal.h"
-#include "types/collection/sortable.h"
 
 /* stream_form.c has a stream's value and its two trees of *records*, each a key with a value; stream.c keeps entries in
  * one of them, and stream_group.c all else in the other. */

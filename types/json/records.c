@@ -3,7 +3,6 @@
 #include "base/check.h"
 #include "base/progress.h"
 #include "types/collection/form.h"
-#include "types/collection/sortable.h"
 
 /* A small document's value is its canonical text. A large one's header ends with the varint of its highest container
  * id. A mark is its first byte and the varint of such an id. A container has a higher id than the one that it is in.
@@ -12,7 +11,7 @@
  *   BY_RANK     id | number      a record. The root is the only child of container 0
  *   BY_MEMBER   id | name        the member of that name's record in BY_RANK
  *
- * Ids and numbers in members sort as numbers (sortable_put()). So the children of a container are adjacent, and an index
+ * Ids and numbers in members sort as numbers (sortable.h). So the children of a container are adjacent, and an index
  * is a difference of positions. Members of an object get rising numbers. All items of an array have the number 0, so
  * only their positions order them, and an insertion renumbers nothing.
  *
