@@ -2,6 +2,7 @@
 #define TYPES_COLLECTION_INTERNAL_H
 
 #include "base/varint.h"
+#include "types/collection/sortable.h"
 #include "types/collection/stream.h"
 
 /* work.c has memory and steps; page.c the bytes of pages; parts.c reads and writes a collection's parts; tree.c makes
@@ -332,6 +333,13 @@ struct collection {
     struct stream_head stream; /* of TYPE_STREAM */
     struct string_head string; /* of a type that uses paged_string.h */
 };
+
+/* Returns whether the work goes on. If the data read is not `sound`, the work ends with ERR_CORRUPT. */
+static inline bool collection_expect(struct collection *collection, bool sound)
+{
+    struct work *work = collection->parts.work;
+    return sound ? work->err == OK : work_fail(work, ERR_CORRUPT);
+}
 
 /* Consumes the header that all large values begin with. False: it is malformed. */
 bool header_decode(struct bytes *rest, struct parts *parts, struct tree trees[TREES]);
