@@ -15,7 +15,7 @@ from tidy import listed, without_comments
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 FILES_MAX = 11
 
-DECORATION = re.compile(r"(?:__attribute__\(\(.*?\)\)\)?|\[\[noreturn\]\]|MUST_CHECK)\s+")
+DECORATION = re.compile(r"(?:__attribute__\(\(.*?\)\)\)?|\[\[noreturn\]\]|_Noreturn|MUST_CHECK)\s+")
 FUNCTION = re.compile(r"^(?!static|typedef)(?:[\w*][\w *]*[ *])?(\w+)\((?:[^;{}]*)\)\n\{", re.M)
 VARIABLE = re.compile(r"^(?!static|typedef|extern)\w[\w *]*[ *](\w+)(?:\[\w*\])? =", re.M)
 STATIC = re.compile(r"^static [^=(;{]*?(\w+)(?:\(|\[| =|;)", re.M)
