@@ -439,9 +439,10 @@ void outbox_ran(struct call *call, size_t before)
         messages->origin.node =
             execution->origin != 0 ? execution->origin : node_number(host->node);
         messages->origin.rpc = execution->id;
-        if (execution->origin != 0)
+        if (execution->origin != 0) {
             messages->origin.mark =
                 pubsub_get_position(&(struct codec_reader){.rest = execution->mark});
+        }
     }
     if (messages->follows) {
         messages->publisher = client;
