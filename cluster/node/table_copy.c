@@ -116,9 +116,9 @@ void table_copy_tick(struct node *node)
     bool founding = node->config.number == 1 && !node->config.joined;
     bool knows = node->membership.table.count > 0 && !table_copy_is_unconfirmed(node);
     /* After a partition the failure detector probes up to eight times less often, and so brings the news late. */
-    if (node->membership.swim.health > 0 && !membership_informed(node, node->config.number))
-        knows = false;
-    if (knows || founding || is_replicating(node)) return;
+    bool hears_late =
+        node->membership.swim.health > 0 && !membership_informed(node, node->config.number);
+    if (((knows || founding) && !hears_late) || is_replicating(node)) return;
     /* Whoever has an address is asked, in turn. But whoever has said that it knows something newer comes first. */
     if (!may_ask(node, 2 * ASK_MS)) return;
     uint32_t end = (uint32_t)node->peers.count;

@@ -14,7 +14,8 @@ static void on_done(struct node_request *request, enum node_outcome outcome, str
     reply.outcome = outcome;
     reply.reader = (struct codec_reader){.rest = bytes};
     struct op_client *client = rpc->client;
-    if (client != NULL && outcome == NODE_UNKNOWN) exec_hooks.abandon(client->host, request->id);
+    if (client != NULL && rpc->may_publish && outcome == NODE_UNKNOWN)
+        exec_hooks.abandon(client->host, request->id);
     if (client != NULL && request->limit != LIMIT_NONE) client->limit = request->limit;
     if (client != NULL && request->stats.size > 0 && !rpc->is_counted)
         stats_take(client, request->stats);

@@ -47,6 +47,7 @@ struct rpc {
     struct op_client *client;
     rpc_done *done;
     bool is_counted; /* its owner has counted the command, so the leader's statistics are dropped */
+    bool may_publish; /* set by its owner */
     bool active; /* started, and neither completed nor cancelled */
 };
 

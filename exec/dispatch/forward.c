@@ -439,9 +439,9 @@ static struct forwarded *begin(struct call *call, enum forward_kind kind)
     forwarded->generation = node_bucket_generation(call->node);
     stats_ask(&forwarded->body, call->host);
     if (needs_user(call)) exec_hooks.put_user(&forwarded->body, call->client);
-    if (command_has(call->command, COMMAND_SCRIPT | COMMAND_WRAPS) ||
-        transaction_has(call->client, COMMAND_SCRIPT | COMMAND_PUBLISHES))
-        exec_hooks.put_mark(&forwarded->body, call->host);
+    forwarded->rpc.may_publish = command_has(call->command, COMMAND_SCRIPT | COMMAND_WRAPS) ||
+        transaction_has(call->client, COMMAND_SCRIPT | COMMAND_PUBLISHES);
+    if (forwarded->rpc.may_publish) exec_hooks.put_mark(&forwarded->body, call->host);
     forward_put_signed(&forwarded->body, call->client->author, kind);
     forwarded->kind_at = forwarded->body.size - 1;
     return forwarded;

@@ -745,7 +745,8 @@ static void write_request(
     (void)buffer_reserve(body, HEAD_MAX + bytes);
     stats_ask(body, client->host);
     if (lane->needs_user) exec_hooks.put_user(body, client);
-    if (lane->needs_user) exec_hooks.put_mark(body, client->host); /* all scripts do */
+    lane->rpc.may_publish = lane->needs_user; /* all scripts do */
+    if (lane->rpc.may_publish) exec_hooks.put_mark(body, client->host);
     forward_put_signed(body, client->author, lane->batch ? FORWARD_BATCH : FORWARD_COMMAND);
     codec_put_u8(body, (uint8_t)client->dialect);
     if (lane->batch) {

@@ -27,6 +27,12 @@ struct ordered_record {
     struct pubsub_message message;
 };
 
+/* The last RPCs that a node has abandoned since its start. */
+struct abandoned {
+    RING(uint64_t) ids;
+    uint64_t highest; /* ids rise, so this spares most searches */
+};
+
 /* The link to another node: a stream of records in each direction (modules/pubsub/core/link.c). */
 struct link {
     uint16_t number;
@@ -57,8 +63,7 @@ struct link {
     bool awaits_original; /* that record is a copy */
     bool gives_up; /* waiting is of no use */
     struct pubsub_position rpc; /* that the peer's next originals are for */
-    RING(uint64_t) abandoned; /* the ids of the peer's last abandoned RPCs, */
-    uint64_t abandoned_highest; /* and the highest; ids rise until a restart */
+    struct abandoned abandoned; /* by the peer; it outlasts the streams */
 };
 
 /* The number of a topic's subscribers on another node. */
@@ -196,6 +201,8 @@ void order_receive(struct pubsub *pubsub, struct link *link, const struct ordere
 /* Takes the records that have waited, and gives up the waits that are overdue. */
 void order_turn(struct pubsub *pubsub);
 void order_peer_restarted(struct pubsub *pubsub, uint16_t number);
+/* Writes the RPCs that this node has abandoned to a new stream. */
+void order_put_abandoned(const struct pubsub *pubsub, struct link *link);
 /* All interests of the peer have arrived. It was sent no originals so far, so it is told to use the copies. */
 void order_peer_known(struct pubsub *pubsub, struct link *link);
 /* This node has published a copy, which order_peer_known() must make up for. */

@@ -92,6 +92,7 @@ static void forget(struct pubsub *pubsub, struct link *link)
         .connected = link->connected,
         .heard_ns = link->heard_ns,
         .has_dropped = link->has_dropped || link->messages_end > link->acked,
+        .abandoned = link->abandoned,
         .asks = true};
     link->waiting_ns = link->asked_ns = now_ns(pubsub);
 }
@@ -114,6 +115,7 @@ static void open_streams(struct pubsub *pubsub, struct link *link)
             if (count > 0) record_put_interest(link, topic, count);
         }
     }
+    order_put_abandoned(pubsub, link);
     if (pubsub->mark.count > 0) {
         record_put_ordered(
             link, &(struct ordered_record){.role = ORDER_PASSED, .position = pubsub->mark});
@@ -146,7 +148,7 @@ void links_free(struct pubsub *pubsub)
 {
     for (size_t i = 0; i < pubsub->links.count; i++) {
         forget(pubsub, pubsub->links.at[i]);
-        free(pubsub->links.at[i]->abandoned.at);
+        free(pubsub->links.at[i]->abandoned.ids.at);
         free(pubsub->links.at[i]);
     }
     free(pubsub->links.at);

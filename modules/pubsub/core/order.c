@@ -29,7 +29,7 @@
 /* A link keeps an original for a node that is cut off for this long. */
 #define COPIED_NS (30000 * MILLISECOND)
 
-enum { OWN_QUEUE_MAX = 64 << 20, ABANDONED_MAX = 1 << 14 };
+enum { OWN_QUEUE_MAX = 64 << 20, ABANDONED_MAX = 1 << 12 };
 
 static struct link *link_of(const struct pubsub *pubsub, uint16_t number)
 {
@@ -103,29 +103,32 @@ bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered
     return true;
 }
 
-static void note_abandoned(struct link *link, uint64_t id)
-{
-    if (link->abandoned.count == ABANDONED_MAX) RING_DROP(&link->abandoned);
-    uint64_t *added = RING_ADD(&link->abandoned);
-    if (added != NULL) *added = id;
-    if (id > link->abandoned_highest) link->abandoned_highest = id;
-}
-
 static bool is_abandoned(const struct pubsub *pubsub, struct pubsub_position rpc)
 {
     const struct link *origin = link_of(pubsub, rpc.node);
-    if (origin == NULL || rpc.count > origin->abandoned_highest) return false;
-    for (size_t i = 0; i < origin->abandoned.count; i++) {
-        if (*RING_AT(&origin->abandoned, i) == rpc.count) return true;
+    if (origin == NULL || rpc.count > origin->abandoned.highest) return false;
+    for (size_t i = origin->abandoned.ids.count; i-- > 0;) {
+        if (*RING_AT(&origin->abandoned.ids, i) == rpc.count) return true;
     }
     return false;
+}
+
+static void note_abandoned(struct pubsub *pubsub, struct pubsub_position rpc)
+{
+    struct link *origin = link_of(pubsub, rpc.node);
+    if (origin == NULL || is_abandoned(pubsub, rpc)) return;
+    struct abandoned *abandoned = &origin->abandoned;
+    if (abandoned->ids.count == ABANDONED_MAX) RING_DROP(&abandoned->ids);
+    uint64_t *added = RING_ADD(&abandoned->ids);
+    if (added != NULL) *added = rpc.count;
+    if (rpc.count > abandoned->highest) abandoned->highest = rpc.count;
 }
 
 void order_receive(struct pubsub *pubsub, struct link *link, const struct ordered_record *record)
 {
     struct pubsub_position position = record->position;
     if (record->role == ORDER_FOR_RPC) link->rpc = position;
-    if (record->role == ORDER_ABANDONED) note_abandoned(link, position.count);
+    if (record->role == ORDER_ABANDONED) note_abandoned(pubsub, position);
     if (record->role >= ORDER_FOR_RPC) return;
     struct sequence *sequence = sequence_of(pubsub, position);
     bool is_late = sequence != NULL && !is_before(sequence->given_up, position);
@@ -148,7 +151,7 @@ void order_receive(struct pubsub *pubsub, struct link *link, const struct ordere
 void order_peer_restarted(struct pubsub *pubsub, uint16_t number)
 {
     struct link *link = link_of(pubsub, number);
-    link->abandoned.count = link->abandoned_highest = 0; /* its clients are gone */
+    link->abandoned.ids.count = link->abandoned.highest = 0; /* its clients are gone */
     for (size_t i = 0; i < pubsub->ranges.count; i++) {
         /* it will not end its term */
         if (pubsub->ranges.at[i].passed.node == number) pubsub->ranges.at[i].passed.node = 0;
@@ -160,14 +163,18 @@ static struct pubsub_position position_of_rpc(uint16_t node, uint64_t id)
     return (struct pubsub_position){.node = node, .count = id};
 }
 
-void order_peer_known(struct pubsub *pubsub, struct link *link)
+void order_put_abandoned(const struct pubsub *pubsub, struct link *link)
 {
-    for (size_t i = 0; pubsub->own != NULL && i < pubsub->own->abandoned.count; i++) {
+    for (size_t i = 0; pubsub->own != NULL && i < pubsub->own->abandoned.ids.count; i++) {
         struct pubsub_position rpc =
-            position_of_rpc(pubsub->config.self, *RING_AT(&pubsub->own->abandoned, i));
+            position_of_rpc(pubsub->config.self, *RING_AT(&pubsub->own->abandoned.ids, i));
         record_put_ordered(
             link, &(struct ordered_record){.role = ORDER_ABANDONED, .position = rpc});
     }
+}
+
+void order_peer_known(struct pubsub *pubsub, struct link *link)
+{
     for (size_t i = 0; i < pubsub->ranges.count; i++) {
         struct ordered_record record = {
             .role = ORDER_SKIPPED, .position = pubsub->ranges.at[i].published};
@@ -351,8 +358,8 @@ void order_tell(struct pubsub *pubsub, enum order_role role, struct pubsub_posit
     if (!order_open(pubsub)) return;
     for (size_t i = 0; i < pubsub->links.count; i++) {
         struct link *link = pubsub->links.at[i];
-        /* a peer with unknown subscriptions gets only marks, until order_peer_known() */
-        bool is_mark = role == ORDER_PASSED && position.range == 0;
+        /* a peer with unknown subscriptions gets only marks and what precedes them, until order_peer_known() */
+        bool is_mark = (role == ORDER_PASSED && position.range == 0) || role == ORDER_ABANDONED;
         bool hears = link == pubsub->own || (is_mark ? link->open : link->peer_mark != 0);
         if (!hears || (skips_receivers && link->wants == pubsub->sent)) continue;
         record_put_ordered(link, &(struct ordered_record){.role = role, .position = position});
@@ -383,8 +390,10 @@ void pubsub_name_rpc(struct pubsub *pubsub, uint16_t node, uint64_t id)
 
 void pubsub_abandon(struct pubsub *pubsub, uint64_t id)
 {
+    struct pubsub_position rpc = position_of_rpc(pubsub->config.self, id);
     pubsub->is_unmarked = true; /* the messages of the client's next RPC wait for this record */
-    order_tell(pubsub, ORDER_ABANDONED, position_of_rpc(pubsub->config.self, id), false);
+    order_tell(pubsub, ORDER_ABANDONED, rpc, false);
+    note_abandoned(pubsub, rpc); /* the link to this node may be stalled */
 }
 
 void pubsub_pass(struct pubsub *pubsub, struct pubsub_position position)
