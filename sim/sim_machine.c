@@ -702,6 +702,7 @@ static void may_stay_busy(struct machine *machine, const struct call *call)
         !prng_chance(&cluster->prng, 1,
             cluster->workers != NULL ? workers_long_one_in(cluster->workers, call) : ONE_IN))
         return;
+    bool has_led = call->range != 0 && node_leads(machine->node, call->range); /* a follower runs reads */
     sim_cluster_note(cluster, "m%u is busy with %s", machine->index, call->command->name);
     for (uint64_t left = prng_below(&cluster->prng, STEPS_MAX); left > 0 && cluster->chaos;
         left--) {
@@ -709,8 +710,7 @@ static void may_stay_busy(struct machine *machine, const struct call *call)
         workers_lose_patience(cluster->workers);
         (void)call_goes_on(call); /* nobody kills it */
     }
-    if (cluster->nemesis.scenario.planned && call->range != 0)
-        check_still_leads(machine, call->range);
+    if (cluster->nemesis.scenario.planned && has_led) check_still_leads(machine, call->range);
     sim_cluster_note(cluster, "m%u is no longer busy", machine->index);
 }
 
