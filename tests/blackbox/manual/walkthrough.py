@@ -167,6 +167,14 @@ def walk(name, clone, path):
     eventually(lambda: not listening(), 60, "the ports are free")
 
 
+def toolchain(*names):
+    """Returns a folder with this machine's compiler and these further tools, since Debian's are too old."""
+    tools = temp_folder("duramen-tools-")
+    for name in ("cc", *names):
+        os.symlink(shutil.which(name), os.path.join(tools, name))
+    return tools
+
+
 def walk_with_the_built_program(name):
     """The scripts are the real ones; their build finds that nothing is to be done."""
     clone = temp_folder("duramen-clone-")
@@ -174,8 +182,10 @@ def walk_with_the_built_program(name):
         shutil.copytree(os.path.join(SOURCE, folder), os.path.join(clone, folder))
     os.makedirs(os.path.join(clone, "build/release"))
     os.symlink(os.path.abspath(DURAMEN), os.path.join(clone, "build/release/duramen"))
-    tools = temp_folder("duramen-tools-")
-    os.symlink("/bin/true", os.path.join(tools, "cmake"))
+    tools = toolchain()
+    with open(os.path.join(tools, "cmake"), "w", encoding="utf-8") as cmake:
+        cmake.write('#!/bin/sh\n[ "$1" != --version ] || exec %s --version\n' % shutil.which("cmake"))
+    os.chmod(cmake.name, 0o755)
     walk(name, "cp -a %s duramen && cd duramen" % clone, tools + ":/usr/bin:/bin")
 
 
@@ -190,7 +200,7 @@ def test_the_tutorial():
 @labels("long", "serial")
 def test_the_readme_from_a_fresh_clone():
     began = time.monotonic()
-    walk("README.md", "git clone -q %s duramen && cd duramen" % SOURCE, "/usr/bin:/bin")
+    walk("README.md", "git clone -q %s duramen && cd duramen" % SOURCE, toolchain("cmake") + ":/usr/bin:/bin")
     print("%.0f s from the clone to the end" % (time.monotonic() - began))
     in_time(time.monotonic() - began < 600, "ten minutes")
 
