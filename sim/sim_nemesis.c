@@ -707,6 +707,10 @@ static void follow_removal(struct sim_cluster *cluster, struct machine *machine)
     int member = is_member(cluster, machine->number);
     if (member == 1 && !machine->removed) machine->removing = false;
     if (member != 0 || is_replica(cluster, machine->number)) return;
+    /* to cut the power of a node that is still stopping would be a fault */
+    if (cluster->nemesis.scenario.planned &&
+        (machine->state == MACHINE_RUNNING || machine->state == MACHINE_STOPPING))
+        return;
     sim_cluster_note(cluster, "m%u is removed and goes", machine->index);
     machine_wipe(machine);
     machine->removing = machine->removed = machine->removal_asked = false;
