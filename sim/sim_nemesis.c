@@ -709,8 +709,10 @@ static void follow_removal(struct sim_cluster *cluster, struct machine *machine)
     if (member != 0 || is_replica(cluster, machine->number)) return;
     /* to cut the power of a node that is still stopping would be a fault */
     if (cluster->nemesis.scenario.planned &&
-        (machine->state == MACHINE_RUNNING || machine->state == MACHINE_STOPPING))
+        (machine->state == MACHINE_RUNNING || machine->state == MACHINE_STOPPING)) {
+        if (machine->state == MACHINE_STOPPING) machine->restart_ns = UINT64_MAX; /* it stays down */
         return;
+    }
     sim_cluster_note(cluster, "m%u is removed and goes", machine->index);
     machine_wipe(machine);
     machine->removing = machine->removed = machine->removal_asked = false;
