@@ -114,6 +114,8 @@ def test_a_short_copy_takes_over_what_its_source_has_left_to_remove():
 def test_a_build_notices_a_new_source_and_holds_writers():
     def begin_union():
         client.send("SUNIONSTORE", "u", "b", "a", "a")
+        # another I/O thread may deliver the other client's commands first
+        eventually(lambda: any(b"cmd=sunionstore" in other.must("CLIENT", "LIST") for _ in range(100)))
         for _ in range(10):  # the union reads b at once, and takes hundreds of turns
             other.must("PING")
 
