@@ -52,6 +52,7 @@ struct link {
     size_t out_max; /* beyond this size the streams are abandoned */
     struct buffer in; /* up to `received` */
     uint64_t received, taken; /* offsets in the incoming stream; `taken` is acknowledged */
+    uint64_t scanned; /* up to this offset, the records that overtake have been applied */
     bool behind; /* complete records wait in `in` */
     uint64_t marked, confirmed; /* pubsub_changes() written to the stream, and acknowledged */
     uint64_t peer_mark; /* the same for the peer's changes; 0: not all its interests are here */
@@ -174,6 +175,9 @@ enum { RECORD_ORDERED = 6 }; /* the first byte of such a record */
 bool record_get_ordered(struct bytes record, struct ordered_record *record_out);
 /* Changes the role of an ordered record to ORDER_AFTER, in place. */
 void record_turn_into_wait(uint8_t *record);
+/* Returns whether the record is about subscriptions or the setting. It is applied when it arrives, even if earlier
+ * records wait. */
+bool record_overtakes(struct bytes record);
 /* Applies a record from another node. False: it is malformed, or there is no memory. */
 bool record_take(struct pubsub *pubsub, struct link *link, struct bytes record);
 

@@ -14,7 +14,7 @@
  * greater id when it starts, and when it gives the streams up. Whenever either id changes, both sides forget all and
  * begin at offset 0 with all of their interests. No pair of ids is used twice, so no message is taken twice.
  *
- * Bytes are taken in order only. A sender that hears nothing asks with an empty packet, and sends again only when the
+ * Bytes are received in order only. A sender that hears nothing asks with an empty packet, and sends again only when the
  * receiver has said that it lacks something: nothing piles up for a node that hangs. Links that carry nothing are
  * silent.
  *
@@ -183,7 +183,7 @@ static void survey(struct pubsub *pubsub, struct link *link)
 
 void link_take_records(struct pubsub *pubsub, struct link *link)
 {
-    uint64_t mark = link->peer_mark, taken = link->received;
+    uint64_t taken = link->received;
     link->behind = false;
     for (struct bytes rest; (rest = buffer_view(&link->in)).size >= 4;) {
         size_t size = load_u32(rest.at);
@@ -206,7 +206,8 @@ void link_take_records(struct pubsub *pubsub, struct link *link)
         }
         if (is_ordered) {
             order_receive(pubsub, link, &ordered);
-        } else if (size > RECORD_MAX || !record_take(pubsub, link, bytes)) {
+        } else if (size > RECORD_MAX ||
+            (!record_overtakes(bytes) && !record_take(pubsub, link, bytes))) {
             give_up(pubsub, link);
             return;
         }
@@ -216,7 +217,20 @@ void link_take_records(struct pubsub *pubsub, struct link *link)
     if (taken <= link->taken) return;
     link->taken = taken;
     link->owes = true;
-    if (mark == 0) progress(pubsub, link);
+}
+
+/* Takes the new records that need not wait for those before them. False: one is malformed, or there is no memory. */
+static bool take_overtaking(struct pubsub *pubsub, struct link *link)
+{
+    struct bytes in = buffer_view(&link->in);
+    ASSERT(link->received - link->scanned <= in.size);
+    struct codec_reader reader = {
+        .rest = bytes_skip(in, in.size - (link->received - link->scanned))};
+    for (struct bytes record; record = codec_get_text(&reader), !reader.failed;) {
+        link->scanned += 4 + record.size;
+        if (record_overtakes(record) && !record_take(pubsub, link, record)) return false;
+    }
+    return true;
 }
 
 static void take_bytes(
@@ -234,6 +248,12 @@ static void take_bytes(
         buffer_append(&link->in, bytes.at, bytes.size) != OK)
         return;
     link->received += bytes.size;
+    bool is_first = link->peer_mark == 0;
+    if (!take_overtaking(pubsub, link)) {
+        give_up(pubsub, link);
+        return;
+    }
+    if (is_first) progress(pubsub, link);
     link_take_records(pubsub, link);
 }
 

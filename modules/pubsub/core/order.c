@@ -6,7 +6,7 @@
 
 /* The order between the streams of different nodes.
  *
- * A record may wait for a position in another stream. Its link then stalls: nothing behind it is taken or acknowledged.
+ * A record may wait for a position in another stream. Its link then stalls: no message behind it is delivered.
  * This node's own messages wait in the same way, in a link to itself. Records wait only for what was written before
  * them, so without a fault every stall ends.
  *

@@ -163,6 +163,12 @@ static bool take_setting(struct pubsub *pubsub, struct codec_reader *reader)
     return true;
 }
 
+bool record_overtakes(struct bytes record)
+{
+    uint8_t type = record.size > 0 ? record.at[0] : 0;
+    return type == RECORD_INTEREST || type == RECORD_SETTING || type == RECORD_MARK;
+}
+
 bool record_take(struct pubsub *pubsub, struct link *link, struct bytes record)
 {
     struct codec_reader reader = {.rest = record};

@@ -445,11 +445,21 @@ Test(pubsub, a_client_s_messages_keep_their_order_while_the_lead_moves)
     }
 }
 
+Test(pubsub, a_subscription_overtakes_the_records_that_wait)
+{
+    begin_first_term();
+    pubsub_await(two->pubsub, position_of(one, 1, 5));
+    cr_assert_lt(subscribe(two, TOPIC_CHANNEL, "late"), 10);
+    cr_assert_eq(pubsub_audience(three->pubsub, TOPIC_CHANNEL, NAME("late")), 1);
+}
+
 Test(pubsub, a_subscription_is_not_confirmed_while_its_stream_waits_at_a_live_peer)
 {
     begin_first_term();
     pubsub_await(two->pubsub, position_of(one, 1, 5));
     pubsub_await(two->pubsub, position_of(one, 1, 9));
+    for (int i = 0; i < 4; i++)
+        (void)publish(two, 300 << 10); /* more than the window */
     cr_assert_lt(subscribe(two, TOPIC_CHANNEL, "late"), 5000);
     cr_assert_eq(pubsub_audience(three->pubsub, TOPIC_CHANNEL, NAME("late")), 1);
 }
