@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "cluster/node/membership_internal.h"
 #include "cluster/node/regroup.h"
 
@@ -244,19 +245,26 @@ static void adapt(struct node *node, const struct node_move *moves, uint32_t cou
         pace_rest(pace, clients);
 }
 
-bool node_move_may_send(const struct node *node)
+/* Copies go through the WAL and the memtable, whose room is for clients first. */
+static bool should_yield(const struct node *node, bool holds_writers)
+{
+    PEER_EACH (node, peer) {
+        if ((load_of(node, peer->number).troubles & NODE_BEHIND) != 0) return true;
+    }
+    return engine_is_behind(node->host.engine) || (!holds_writers && node_holds_writes(node, 0));
+}
+
+bool node_move_may_send(const struct node *node, bool holds_writers)
 {
     const struct moves *moves = &node->host.catchup.moves;
-    /* copies go through the memtable, whose room is for clients first */
-    PEER_EACH (node, peer) {
-        if ((load_of(node, peer->number).troubles & NODE_BEHIND) != 0) return false;
-    }
     return !moves->settings.paused && pace_may_send(&moves->pace, node->host.now_ns) &&
-        !engine_is_behind(node->host.engine);
+        (node->host.now_ns >= node->buckets.yields_until_ns || !should_yield(node, holds_writers));
 }
 
 void node_move_sent(struct node *node, uint64_t bytes)
 {
+    enum { YIELDING_RATE = 1 << 20 }; /* bytes a second */
+    node->buckets.yields_until_ns = node->host.now_ns + bytes * SECOND / YIELDING_RATE;
     pace_sent(&node->host.catchup.moves.pace, bytes, node->host.now_ns);
     node->buckets.sent_ns = node->host.now_ns;
 }

@@ -237,6 +237,7 @@ struct node_buckets {
     struct bucket_set marked; /* node_mark_bucket()'s */
     enum { MARKS_ABSENT, MARKS_CHANGED, MARKS_STORED } marks;
     uint64_t sent_ns; /* moving.c: of the last node_move_sent() */
+    uint64_t yields_until_ns; /* moving.c: from then on a regrouping sends, even if clients are slowed */
 };
 
 /* users.c */

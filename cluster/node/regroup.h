@@ -130,8 +130,9 @@ static inline bool effects_enter_attempt(struct bytes effects, uint16_t bucket)
         first.kind == EFFECT_PUT && first.key.size == 2 && load_u16_be(first.key.at) == bucket;
 }
 
-/* Regrouping shares the rate limit of replica moves, and pauses when they are paused. */
-bool node_move_may_send(const struct node *node);
+/* Regrouping shares the rate limit of replica moves, and pauses when they are paused. While writers are slowed or a
+ * checkpoint is behind, it sends only 1 MiB a second. `holds_writers`: the regrouping itself has slowed them. */
+bool node_move_may_send(const struct node *node, bool holds_writers);
 void node_move_sent(struct node *node, uint64_t bytes);
 
 #endif

@@ -399,8 +399,7 @@ static bool read_slice(struct mover *mover, bool was_behind)
     ASSERT(mover->next > node_applied(node, mover->range));
     bool is_bulk = mover->pass != PASS_DONE;
     bool is_paced = is_bulk && node_bucket_settings(node, mover->bucket)->layout.limit == 0;
-    bool yields = !was_behind && node_holds_writes(node, 0); /* but not to its own hold */
-    if ((is_paced && (yields || !node_move_may_send(node))) ||
+    if ((is_paced && !node_move_may_send(node, was_behind)) ||
         (is_bulk && (bytes_in_flight(host) >= IN_FLIGHT_MAX || !op_in_time(host))))
         return false;
     size_t before = mover->round_bytes;

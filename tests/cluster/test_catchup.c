@@ -3,6 +3,7 @@
 
 #include "cluster/replica/catchup_internal.h"
 #include "cluster/node/level.h"
+#include "cluster/node/regroup.h"
 #include "storage/compression.h"
 #include "storage/range_chunk.h"
 #include "tests/cluster/driver_world.h"
@@ -590,6 +591,25 @@ Test(catchup, a_hold_of_another_node_expires)
     cr_assert(node_holds_writes(world.node, 2) && !node_holds_writes(world.node, 1));
     run(210);
     cr_assert_not(node_holds_writes(world.node, 0));
+}
+
+Test(catchup, a_regrouping_goes_on_slowly_under_holds_that_never_end)
+{
+    enum { SLICE = 256 << 10 };
+    begin(SELF_LEADS, false);
+    lead();
+    uint8_t body[10] = {0};
+    store_u32(body, 200);
+    store_u32(body + 4, 1);
+    store_u16(body + 8, 1);
+    unsigned slices = 0;
+    for (int i = 0; i < 200; i++, run(10)) {
+        deliver_to(0, 2, WIRE_HOLD, bytes_of(body, sizeof body), bytes_of(NULL, 0));
+        if (!node_move_may_send(world.node, false)) continue;
+        node_move_sent(world.node, SLICE);
+        slices++;
+    }
+    cr_assert(slices >= 7 && slices <= 9, "%u slices in two seconds", slices);
 }
 
 static void ignore_result(void *ctx, enum err err)

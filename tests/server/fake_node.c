@@ -1470,9 +1470,9 @@ uint64_t node_proposed(const struct node *node, uint16_t range)
     return 0;
 }
 
-bool node_move_may_send(const struct node *node)
+bool node_move_may_send(const struct node *node, bool holds_writers)
 {
-    (void)node;
+    (void)node, (void)holds_writers;
     return false;
 }
 
