@@ -60,12 +60,23 @@ library(CURL libcurl4-openssl-dev 7.85 libcurl) # CURLOPT_PROTOCOLS_STR
 library(EDIT libedit-dev 3.1 libedit) # wide characters
 library(SECCOMP libseccomp-dev 2.5 libseccomp) # SCMP_FLTATR_CTL_SSB
 library(PCRE2 libpcre2-dev 10.30 libpcre2-8) # PCRE2_ENDANCHORED
+library(UTF8PROC libutf8proc-dev 2.0 libutf8proc) # utf8proc_tolower
 library(OPENSSL libssl-dev 3.0 openssl)
 library(LUA liblua5.1-0-dev 5.1 lua5.1 lua-5.1 lua51)
 find_package(nng 1.2 CONFIG QUIET) # nng_stream; this also refuses version 2, which has another API
 if(NOT nng_FOUND)
   list(POP_FRONT nng_CONSIDERED_VERSIONS found)
   refuse(nng libnng-dev 1.2...<2 "${found}")
+endif()
+# libstemmer has no file for pkg-config, and tells no version.
+find_path(STEMMER_INCLUDE libstemmer.h)
+find_library(STEMMER_LIBRARY stemmer)
+if(STEMMER_INCLUDE AND STEMMER_LIBRARY)
+  add_library(stemmer::stemmer INTERFACE IMPORTED)
+  target_include_directories(stemmer::stemmer INTERFACE ${STEMMER_INCLUDE})
+  target_link_libraries(stemmer::stemmer INTERFACE ${STEMMER_LIBRARY})
+else()
+  refuse(libstemmer libstemmer-dev 2.0 "")
 endif()
 
 # Who only wants the program need not have what the tests need; the presets ask for the tests.

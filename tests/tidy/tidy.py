@@ -32,7 +32,8 @@ EXEC = CALL + "exec/call exec/dispatch "
 ACL = "modules/acl modules/acl/rules/acl.h "
 MODULES = EXEC + ACL + "modules/pubsub modules/pubsub/core/pubsub.h modules/quota modules/quota/ledger " \
     "modules/directory modules/directory/own modules/directory/trees modules/leaderless modules/leaderless/gossip " \
-    "modules/leaderless/replica modules/buckets modules/changefeed modules/jobs modules/jobs/language modules/lua modules/restore "
+    "modules/leaderless/replica modules/buckets modules/changefeed modules/jobs modules/jobs/language modules/lua modules/restore " \
+    "modules/search/search.h "
 SERVER = NODE + MODULES + "modules/migration commands server/loop tls "
 DOOR = SERVER + "server/core server/security server/observe "
 CLI = DOOR + "server server/config server/http/json_answer.h server/http/parse.h cli/common "
@@ -58,6 +59,8 @@ FOLDERS = {
     "modules/leaderless/quorum": "modules/leaderless/gossip/record.h",
     "modules/lua/sandbox": "resp types",
     "modules/pubsub/core": "resp exec/wire",
+    "modules/search/core": TYPES + "resp types/json types/collection/form.h types/collection/internal.h storage/value_arena.h storage/index_id.h",
+    "modules/search": EXEC + ACL + "modules/search/core types/json",
     "modules/quota/ledger": "exec/wire cluster/map/bucket_record.h",
     "cluster/raft": "",
     "cluster/swim": "",
@@ -113,6 +116,8 @@ THIRD_PARTY = {
     "xxhash.h": r"base/hash\.c",
     "lua5.1/": r"modules/lua/sandbox/\w+\.[ch]",
     "pcre2.h": r"types/json/regex\.c",
+    "libstemmer.h": r"modules/search/core/words\.c|tests/.*",
+    "utf8proc.h": r"modules/search/core/words\.c",
     "zlib.h": r"cli/migration/unpack\.c",
     "zstd.h": r"storage/archive/backup_format\.c|cli/migration/unpack\.c|storage/compression\.h",
     "zdict.h": r"storage/compression\.c",

@@ -99,6 +99,19 @@ bool work_saw_expired(const struct work *work);
 /* Charge steps and allocate memory for the caller's own processing. False or NULL: the work has ended. */
 bool work_spend(struct work *work, uint64_t steps);
 void *work_take(struct work *work, size_t size);
+/* Ends the work with this error, unless it has ended before. Returns false. */
+bool work_fail(struct work *work, enum err err);
+/* A copy of a client's string; empty if the work has ended. */
+struct bytes work_copy(struct work *work, struct bytes string);
+/* work_release() frees the memory that was taken since the mark. Collections that were used since must not be used
+ * again. Marks nest like a stack. */
+struct work_mark {
+    void *chunk;
+    uint8_t *at;
+    size_t left, bytes;
+};
+struct work_mark work_mark(const struct work *work);
+void work_release(struct work *work, struct work_mark mark);
 
 /* ---- any type ---- */
 

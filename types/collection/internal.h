@@ -91,11 +91,6 @@ struct work {
     struct page *free_pages;
 };
 
-/* Ends the work with this error, unless it has ended before. Returns false. */
-bool work_fail(struct work *work, enum err err);
-/* A copy of a client's string; empty if the work has ended. */
-struct bytes work_copy(struct work *work, struct bytes string);
-
 /* ---- page.c ---- */
 
 /* Returns an empty page. NULL: the work has ended. */

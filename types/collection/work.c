@@ -127,6 +127,24 @@ void *work_take(struct work *work, size_t size)
     return at;
 }
 
+struct work_mark work_mark(const struct work *work)
+{
+    return (struct work_mark){work->chunks, work->at, work->left, work->bytes};
+}
+
+void work_release(struct work *work, struct work_mark mark)
+{
+    while (work->chunks != mark.chunk) {
+        struct chunk *older = work->chunks->older;
+        free(work->chunks);
+        work->chunks = older;
+    }
+    work->at = mark.at;
+    work->left = mark.left;
+    work->bytes = mark.bytes;
+    work->free_pages = NULL;
+}
+
 struct bytes work_copy(struct work *work, struct bytes string)
 {
     if (string.size > work->limits.string_size) work_fail(work, ERR_TOO_LARGE);

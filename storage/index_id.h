@@ -1,0 +1,28 @@
+#ifndef STORAGE_INDEX_ID_H
+#define STORAGE_INDEX_ID_H
+
+#include "storage/effect.h"
+
+/* The records of a bucket's search indexes are stored among the pages of its collections, under ids that no collection
+ * gets (docs/formats/search.md):
+ *
+ *   u16 slot | six bytes of 255 | u16 slot | u32 index | u32 table        all big-endian
+ *
+ * The slot stands twice, so that node_move_id() gives the id that the same table has in another slot. */
+
+enum { INDEX_ID_PREFIX_SIZE = 10 };
+
+static inline struct bytes index_id_prefix(uint16_t slot, uint8_t at[INDEX_ID_PREFIX_SIZE])
+{
+    store_u64_be(at, (uint64_t)slot << 48 | UINT64_MAX >> 16);
+    store_u16_be(at + 8, slot);
+    return bytes_of(at, INDEX_ID_PREFIX_SIZE);
+}
+
+/* Returns whether the key of a page belongs to an index. */
+static inline bool is_index_record(struct bytes key)
+{
+    return key.size >= VALUE_ID_SIZE && load_u64_be(key.at) << 16 == UINT64_MAX << 16;
+}
+
+#endif
