@@ -21,6 +21,9 @@ layer(modules_search_core SOURCES
   search/core/arguments.c
   search/core/schema.c
   search/core/search.c
+  search/core/vector.c
+  search/core/vector_code.c
+  search/core/vector_kernels.c
   search/core/words.c
   USES resp types_collection stemmer::stemmer PkgConfig::UTF8PROC m)
 layer(modules_quota_ledger SOURCES quota/ledger/heat.c quota/ledger/ledger.c USES cluster_map exec_wire)
