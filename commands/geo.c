@@ -25,14 +25,8 @@ static bool place_arguments(struct call *call, const struct bytes *two, struct p
 
 static bool unit_argument(struct call *call, struct bytes argument, double *unit_m_out)
 {
-    static const struct {
-        const char *word;
-        double metres;
-    } units[] = {{"m", 1}, {"km", 1000}, {"ft", 0.3048}, {"mi", 1609.34}};
-    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
-        *unit_m_out = units[i].metres;
-        if (argument_is(argument, units[i].word)) return true;
-    }
+    *unit_m_out = distance_unit_m(argument);
+    if (*unit_m_out > 0) return true;
     return refuse(call, "unsupported unit provided. please use M, KM, FT, MI");
 }
 

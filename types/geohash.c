@@ -139,6 +139,18 @@ double place_distance(struct place from, struct place to)
     return 2 * EARTH_RADIUS_M * asin(sqrt(fmin(haversine, 1)));
 }
 
+double distance_unit_m(struct bytes name)
+{
+    static const struct {
+        const char *word;
+        double metres;
+    } units[] = {{"m", 1}, {"km", 1000}, {"ft", 0.3048}, {"mi", 1609.34}};
+    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
+        if (bytes_is_word(name, units[i].word)) return units[i].metres;
+    }
+    return 0;
+}
+
 /* ---- shapes ---- */
 
 struct shape shape_polygon(const struct place *corners, size_t count)

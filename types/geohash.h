@@ -22,6 +22,8 @@ double place_score(struct place place);
 struct place place_of_score(double score);
 /* In metres, over a sphere. */
 double place_distance(struct place from, struct place to);
+/* Returns the metres in the unit M, KM, FT or MI, in any case; 0 for another name. */
+double distance_unit_m(struct bytes name);
 
 /* The common geohash of a valid place, whose map goes from pole to pole. No NUL is written. */
 enum { GEOHASH_SIZE = 11 };

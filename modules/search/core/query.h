@@ -5,6 +5,7 @@
 
 /* A query as a tree of clauses, with its parameters filled in and its fields looked up. */
 
+/* Of parentheses, negations and fields. Each can add two levels to the tree. */
 enum { QUERY_DEPTH_MAX = 200 };
 
 /* Which words or tags a clause matches. */
@@ -19,7 +20,8 @@ enum pattern_kind {
 
 struct pattern {
     enum pattern_kind kind;
-    struct bytes text; /* without escapes, except in a wildcard; in lower case, except for a CASESENSITIVE tag */
+    struct bytes
+        text; /* without escapes, except in a wildcard; in lower case, except for a CASESENSITIVE tag */
     uint8_t edits; /* PATTERN_FUZZY: 1 to 3 */
 };
 
@@ -59,12 +61,13 @@ struct clause {
     const struct field *field; /* of CLAUSE_TAG to CLAUSE_VECTOR_RANGE; never one with NOINDEX */
     union {
         struct { /* CLAUSE_AND */
-            int64_t slop; /* other words that may stand between those of the children; -1: any number */
+            int64_t
+                slop; /* other words that may stand between those of the children; -1: any number */
             bool in_order;
         };
         struct { /* CLAUSE_WORD, CLAUSE_TAG */
             struct pattern pattern;
-            text_mask fields; /* CLAUSE_WORD */
+            [[gnu::packed]] text_mask fields; /* CLAUSE_WORD; a work aligns its memory only to 8 */
             bool is_stemmed; /* an exact word also matches others with its stem */
         };
         struct { /* CLAUSE_NUMERIC: both bounds are included */
@@ -84,7 +87,7 @@ struct query_options {
     uint32_t dialect; /* 1 to 4; the grammar of 2 serves 3 and 4 too */
     struct arguments parameters; /* names and values in turn */
     bool is_verbatim;
-    int64_t slop; /* with `in_order`, for each CLAUSE_AND that sets none of its own; -1: none */
+    int64_t slop; /* with `in_order`, for a CLAUSE_AND at the root that sets neither; -1: none */
     bool in_order;
     struct arguments in_fields, in_keys; /* `at` NULL: not given */
     const char *language; /* NULL: that of the index */
