@@ -4,7 +4,10 @@
  *     dialect 2:  query = and {"|" and}       and = clause {clause}
  *                 clause = ("-" | "~" | "@f:") clause | simple
  *     dialect 1:  query = or {or}             or = clause {"|" clause}
- *                 clause = ("-" | "~") query | "@f:" query up to the next field | word {word} | simple */
+ *                 clause = ("-" | "~") query | "@f:" or | word {word} | simple
+ *
+ * In dialect 1 the operand of `~` ends at the next `~`, that of `-` also at the next `-`, and that of a field at the next
+ * field. */
 
 #include "modules/search/core/query_internal.h"
 
@@ -65,32 +68,29 @@ static bool is_plain_and(const struct clause *clause)
     return clause != NULL && clause->kind == CLAUSE_AND && clause->slop < 0 && !clause->in_order;
 }
 
-static bool ends_list(int kind)
-{
-    return kind == TOKEN_END || kind == ')' || kind == '|' || kind == TOKEN_ARROW;
-}
-
 static struct clause *parse_or(struct parser *parser, bool ends_at_field);
 
-static struct clause *parse_and(struct parser *parser, bool ends_at_field)
+/* In dialect 1, `sign` is the `-` or `~` whose operand this is; else it is 0. */
+static struct clause *parse_and(struct parser *parser, int sign)
 {
     struct clause_list list = {};
-    do {
+    for (;;) {
         struct clause *clause =
-            parser->is_dialect_1 ? parse_or(parser, ends_at_field) : parse_clause(parser);
+            parser->is_dialect_1 ? parse_or(parser, false) : parse_clause(parser);
         clause_list_add(
             &list, is_plain_and(clause) && clause->weight == 1 ? clause->first : clause);
-    } while (
-        !ends_list(parser->token.kind) && !(ends_at_field && parser->token.kind == TOKEN_FIELD));
-    return clause_list_join(parser, list, CLAUSE_AND);
+        int next = parser->token.kind;
+        if (next == TOKEN_END || next == ')' || next == '|' || next == TOKEN_ARROW ||
+            next == sign || (next == '~' && sign == '-'))
+            return clause_list_join(parser, list, CLAUSE_AND);
+    }
 }
 
 static struct clause *parse_or(struct parser *parser, bool ends_at_field)
 {
     struct clause_list list = {};
     do {
-        clause_list_add(
-            &list, parser->is_dialect_1 ? parse_clause(parser) : parse_and(parser, false));
+        clause_list_add(&list, parser->is_dialect_1 ? parse_clause(parser) : parse_and(parser, 0));
     } while (
         !(ends_at_field && token_peek(parser).kind == TOKEN_FIELD) && token_accept(parser, '|'));
     return clause_list_join(parser, list, CLAUSE_OR);
@@ -98,7 +98,7 @@ static struct clause *parse_or(struct parser *parser, bool ends_at_field)
 
 static struct clause *parse_query(struct parser *parser)
 {
-    return parser->is_dialect_1 ? parse_and(parser, false) : parse_or(parser, false);
+    return parser->is_dialect_1 ? parse_and(parser, 0) : parse_or(parser, false);
 }
 
 /* Parses from `@name` on. */
@@ -119,7 +119,7 @@ static struct clause *parse_field(struct parser *parser)
     if (is_alone && parser->token.kind == '[') return parse_brackets(parser, field);
     parser->fields = named & parser->searched;
     parser->is_in_field = true;
-    struct clause *clause = parser->is_dialect_1 ? parse_and(parser, true) : parse_clause(parser);
+    struct clause *clause = parser->is_dialect_1 ? parse_or(parser, true) : parse_clause(parser);
     parser->fields = outer;
     parser->is_in_field = false;
     return clause;
@@ -127,8 +127,9 @@ static struct clause *parse_field(struct parser *parser)
 
 static struct clause *parse_unary(struct parser *parser)
 {
-    enum clause_kind kind = token_take(parser).kind == '-' ? CLAUSE_NOT : CLAUSE_OPTIONAL;
-    struct clause *child = parser->is_dialect_1 ? parse_and(parser, false) : parse_clause(parser);
+    int sign = token_take(parser).kind;
+    enum clause_kind kind = sign == '-' ? CLAUSE_NOT : CLAUSE_OPTIONAL;
+    struct clause *child = parser->is_dialect_1 ? parse_and(parser, sign) : parse_clause(parser);
     struct clause *clause = child != NULL ? clause_new(parser, kind) : NULL;
     if (clause != NULL) clause->first = child;
     return clause;

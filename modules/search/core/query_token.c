@@ -29,6 +29,15 @@ static size_t word_end(struct bytes text, size_t at)
     return at;
 }
 
+/* Dots may join the words of a field's name, as in LangChain's metadata.year. */
+static size_t name_end(struct bytes text, size_t at)
+{
+    size_t end = word_end(text, at);
+    while (end > at && byte_at(text, end) == '.' && is_word_byte(byte_at(text, end + 1)))
+        end = word_end(text, end + 1);
+    return end;
+}
+
 static size_t digits_end(struct bytes text, size_t at)
 {
     while (byte_at(text, at) >= '0' && byte_at(text, at) <= '9')
@@ -104,7 +113,7 @@ static bool read_token(const struct parser *parser, size_t at, struct token *tok
         token->end++;
         return true;
     }
-    if (byte == '@' && (end = word_end(text, at + 1)) > at + 1)
+    if (byte == '@' && (end = name_end(text, at + 1)) > at + 1)
         return token_set(token, TOKEN_FIELD, text, at + 1, end, end);
     if (byte == '=' && next == '>') /* Redis shows the two bytes behind the `=` */
         return token_set(token, TOKEN_ARROW, text, at + 1, at + 2 + (at + 2 < text.size), at + 2);

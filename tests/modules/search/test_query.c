@@ -141,6 +141,9 @@ Test(query, dialects_agree)
         {"@g:{New  York|x\\-y|a*|*b|-1.5}", "or(g=new york g=x-y g=prefix:a g=suffix:b g=-1.5)"},
         {"@e:{Up} @a\\.b:{c:\\d}", "Syntax error at offset 16 near c"},
         {"@e:{Up} @a\\.b:{c\\:\\d}", "and(e=Up a.b=c:\\d)"},
+        {"@a.b:{c}", "a.b=c"},
+        {"red -big -old ~new ~hot", "and(red not(big) not(old) opt(new) opt(hot))"},
+        {"@u:(red) big @u:old -new", "and(red@u big old@u not(new))"},
         {"@g:{x-y}", "Syntax error at offset 5 near x"},
         {"@g:{}", "Syntax error at offset 4 near g"},
         {"@n:[(1 +inf] @n:[-inf,(.5]",
@@ -223,7 +226,7 @@ Test(query, only_nesting_is_limited)
         const char *options = i == 0 ? "" : DIALECT_2;
         cr_expect(parse_repeated(options, "@g:{", "x|", 20000, "x}"));
         cr_expect(parse_repeated(options, "", "@t:red | ", 20000, "x"));
-        cr_expect(parse_repeated(options, "", "@t:red ", 20000, ""));
+        cr_expect(parse_repeated(options, "", "-@t:red ", 20000, ""));
         cr_expect(parse_repeated(options, "", "-", QUERY_DEPTH_MAX, "x"));
         cr_expect_not(parse_repeated(options, "", "-", QUERY_DEPTH_MAX + 1, "x"));
         cr_expect_not(parse_repeated(options, "", "(", 20000, "x"));
