@@ -206,6 +206,23 @@ static text_mask searched_fields(
     return fields;
 }
 
+static struct clause *parse_filter(struct parser *parser, struct arguments filter)
+{
+    struct work *work = parser->search->work;
+    struct byte_array text = {};
+    for (size_t i = 1; i < filter.count; i++) {
+        append_bytes(work, &text, bytes_of_text(i == 1 ? "[" : " "));
+        append_bytes(work, &text, filter.at[i]);
+    }
+    append_bytes(work, &text, bytes_of_text("]"));
+    parser->text = byte_array_view(&text);
+    parser->token = (struct token){.text = filter.at[0]};
+    (void)token_take(parser);
+    struct clause *clause = parse_brackets(parser, schema_find(parser->schema, filter.at[0]));
+    (void)token_expect(parser, TOKEN_END);
+    return clause;
+}
+
 bool query_parse(struct search *search, const struct schema *schema, struct bytes text,
     const struct query_options *options, struct query *query_out)
 {
@@ -230,11 +247,15 @@ bool query_parse(struct search *search, const struct schema *schema, struct byte
     }
     (void)token_expect(&parser, TOKEN_END);
     if (query.root == NULL) query.root = clause_new(&parser, CLAUSE_NONE);
-    if (!search_ok(search)) return false;
     if (is_plain_and(query.root)) {
         query.root->slop = options->slop;
         query.root->in_order = options->in_order;
     }
+    struct clause_list list = {query.root, query.root};
+    for (size_t i = 0; i < options->filters.count && search_ok(search); i++)
+        clause_list_add(&list, parse_filter(&parser, options->filters.at[i]));
+    query.root = clause_list_join(&parser, list, CLAUSE_AND);
+    if (!search_ok(search)) return false;
     *query_out = query;
     return true;
 }
@@ -298,5 +319,17 @@ bool query_option_parse(struct arguments *arguments, struct query_options *optio
     } else {
         return false;
     }
+    return true;
+}
+
+bool query_filter_parse(struct arguments *arguments, struct query_options *options)
+{
+    bool is_numeric = arguments_accept(arguments, "filter");
+    if (!is_numeric && !arguments_accept(arguments, "geofilter")) return false;
+    struct arguments filter = {arguments->search, arguments->at, is_numeric ? 3 : 5};
+    for (size_t i = 0; i < filter.count; i++)
+        (void)arguments_text(arguments, is_numeric ? "FILTER" : "GEOFILTER");
+    if (search_ok(filter.search) && WORK_ROOM(filter.search->work, &options->filters, 1))
+        options->filters.at[options->filters.count++] = filter;
     return true;
 }

@@ -92,6 +92,7 @@ struct query_options {
     struct arguments in_fields, in_keys; /* `at` NULL: not given */
     const char *language; /* NULL: that of the index */
     enum scorer scorer;
+    ARRAY(struct arguments) filters; /* each is a field, and what would stand in its brackets */
     uint64_t timeout_ms; /* 0: none */
 };
 #define QUERY_OPTIONS_DEFAULT ((struct query_options){.dialect = 1, .slop = -1})
@@ -99,6 +100,8 @@ struct query_options {
 /* Takes the next option if it is one of these: DIALECT, PARAMS, VERBATIM, SLOP, INORDER, INFIELDS, INKEYS, LANGUAGE,
  * SCORER, TIMEOUT. False: it is none of them. */
 bool query_option_parse(struct arguments *arguments, struct query_options *options);
+/* The same for FT.SEARCH's FILTER and GEOFILTER, which query_parse() joins to the query. */
+bool query_filter_parse(struct arguments *arguments, struct query_options *options);
 
 struct query {
     struct query_options options;

@@ -70,8 +70,10 @@ static bool parse(const char *options_text, const char *text, struct query *quer
                            "h VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 "),
             &schema));
     struct arguments arguments = split(options_text);
-    while (arguments_left(&arguments))
-        cr_assert(query_option_parse(&arguments, &options));
+    while (arguments_left(&arguments)) {
+        cr_assert(
+            query_option_parse(&arguments, &options) || query_filter_parse(&arguments, &options));
+    }
     return query_parse(&search, &schema, bytes_of_text(text), &options, query_out);
 }
 
@@ -197,6 +199,9 @@ Test(query, options)
 {
     check("VERBATIM SLOP 1 INORDER INFIELDS 1 u ", "red big @t:old", "and1<(red!@u big!@u none)");
     check("SLOP 1 ", "\"red big\"", "and0<(red! big!)");
+    check("FILTER n -inf 2 GEOFILTER p 1 2 3 m SLOP 1 ", "red big",
+        "and(and1(red big) n=-inf..2 p=1,2,3)");
+    check("FILTER n 1 ", "*", "Bad arguments for FILTER: Expected an argument, but none provided");
     check("SCORER HAMMING ", "*", "ERR Duramen does not support SCORER HAMMING");
     check("DIALECT 0 ", "*", "DIALECT requires a non negative integer >=1 and <= 4");
     check("PARAMS 4 a 1 a 2 ", "*", "Duplicate parameter `a`");
