@@ -100,9 +100,9 @@ def end(process):
     process.wait()
 
 
-def run(name, port, db, environment=()):
+def run(name, port, db, environment=(), path="programs/%s/run"):
     """Returns its closing line, which begins with `ok` if it has passed."""
-    process = start("programs/%s/run" % name, port, db, environment=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+    process = start(path % name, port, db, environment=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     try:
         return (process.communicate(timeout=SECONDS + 30)[0].strip().splitlines() or ["failed: no output"])[-1]
     except subprocess.TimeoutExpired:
