@@ -29,7 +29,7 @@ struct catalog {
 bool catalog_load(struct search *search, struct catalog *catalog_out);
 void catalog_save(struct search *search, struct catalog *catalog);
 /* Returns the index with this name or alias, or NULL. */
-struct catalog_entry *catalog_find(const struct catalog *catalog, struct bytes name);
+struct catalog_entry *catalog_lookup(const struct catalog *catalog, struct bytes name);
 /* Returns whether the key has one of the index's prefixes. */
 bool catalog_entry_covers(const struct catalog_entry *entry, struct bytes key);
 /* Takes an index out of the list, and leaves its records to garbage collection. */

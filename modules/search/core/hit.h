@@ -25,6 +25,8 @@ bool hit_has_property(const struct index *index, const struct query *query, stru
 /* Returns such a property, or else the hash's field or the JSON path with this name. Distances, NUMERIC fields and JSON
  * numbers give numbers, and everything else its text. */
 struct cell hit_get(struct hit *hit, struct bytes name);
+/* Like hit_get(), but only a distance gives a number, so that FT.SEARCH returns all digits of the others. */
+struct cell hit_get_text(struct hit *hit, struct bytes name);
 /* Like hit_get(), but a SORTABLE text or tag without UNF is in lower case, as Redis sorts and groups it. */
 struct cell hit_get_sortable(struct hit *hit, struct bytes name);
 /* Visits all fields of a hash; a JSON document is the one field `$`. */
@@ -49,6 +51,7 @@ struct ranked {
     uint64_t number;
     double score;
     struct cell sort_key;
+    struct byte_array room; /* has the key's text */
 };
 struct ranked_list {
     uint64_t total; /* of all matches */

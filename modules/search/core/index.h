@@ -30,10 +30,12 @@ struct index {
     struct index_state state;
 
     /* Only for this folder: */
-    struct value stored_state;
     bool is_changed;
     struct open_tree *values; /* NULL: unchanged */
-    struct field_reader *reader; /* extract.c's */
+    struct filter *filter; /* extract.c's; NULL: not parsed yet */
+    struct window_spans *empty_windows; /* numbers.c's; NULL: not read yet */
+    struct number_set *expired; /* by index_prepare_query(); NULL: none */
+    uint64_t expired_length;
 };
 
 static inline struct record_key index_record(
@@ -47,12 +49,11 @@ static inline struct record_key index_record(
 struct index *index_open(struct search *search, const struct catalog_entry *entry);
 /* Stores what index_update() and the upkeep have changed. The index stays open. */
 void index_save(struct index *index);
-/* Adds an index to the catalog, which the caller saves. `definition` is what follows the name in FT.CREATE. */
+/* Adds an index to the catalog, which the caller saves. */
 struct index *index_create(struct search *search, struct catalog *catalog, struct bytes name,
-    struct arguments definition, uint64_t seed);
-/* Adds fields, and opens the index again. */
-struct index *index_alter(struct index *index, const struct catalog_entry *entry,
-    struct arguments fields, bool skips_existing);
+    const struct schema *schema, uint64_t seed);
+/* Adds at least one field, and stores the index. */
+void index_alter(struct index *index, struct arguments fields, bool skips_existing);
 /* Replaces an index by an empty one with the same definition, which a backfill then fills. The caller saves the
  * catalog. */
 void index_rebuild(struct search *search, struct catalog *catalog, struct catalog_entry *entry);
@@ -74,8 +75,8 @@ struct index_failure *index_failures(struct index *index);
 
 /* ---- backfill.c ---- */
 
-/* Has the existing keys indexed: a few of them at once, and the others by index_backfill(). */
-void index_begin_backfill(struct index *index, bool skips_existing);
+/* Has the existing keys indexed: those of uncommitted writes at once, and the others by index_backfill(). */
+void index_begin_backfill(struct index *index);
 /* Indexes the next keys, for about so many steps. */
 void index_backfill(struct index *index, uint64_t steps);
 /* Returns how many keys the running backfill has visited. */
@@ -83,16 +84,15 @@ uint64_t index_backfilled(struct index *index);
 
 /* ---- expiry.c ---- */
 
-/* The documents whose key or fields have expired at `until_ms`, although the store still has them. */
 enum expiry_kind { EXPIRY_OF_KEY, EXPIRY_OF_FIELD };
-/* Updates up to `most` of them. Returns false if there are more. */
-bool index_update_expired(
-    struct index *index, enum expiry_kind kind, int64_t until_ms, size_t most);
-/* Call before a query. Updates the documents with expired fields, in an overlay. Sets *latest_ms_out to the latest
- * expiry that the query will rely on, or 0. False: there are too many, and the query must wait for their removal. */
+/* Updates some of the documents whose keys had expired by then. Returns false if there were none. */
+bool index_remove_expired(struct index *index, int64_t until_ms);
+/* Call before a query. Hides the documents that have expired, and updates those with expired fields in an overlay. Sets
+ * *latest_ms_out to the latest of these expiries, or 0. False: the second kind are too many, and the query must wait for
+ * the removal of their fields. */
 bool index_prepare_query(struct index *index, int64_t *latest_ms_out);
 
-/* ---- segment_write.c ---- */
+/* ---- merge.c ---- */
 
 struct upkeep_limits {
     uint64_t steps; /* of one slice */

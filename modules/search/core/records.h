@@ -35,10 +35,10 @@ struct bytes record_key_bytes(uint16_t slot, struct record_key key, uint8_t at[P
 
 /* False: there is no such record, or the operation has ended; *record_out then has no bytes. The bytes are valid until
  * the scratch_release() of an earlier mark. */
-bool record_get(struct search *search, struct record_key key, struct value *record_out);
+bool record_read(struct search *search, struct record_key key, struct value *record_out);
 /* Returns the bytes of a record that must exist. */
 struct bytes record_must_get(struct search *search, struct record_key key);
-/* `old` is what record_get() has returned for the key, so that the WAL may get a patch; or NULL. */
+/* `old` is what record_read() has returned for the key, so that the WAL may get a patch; or NULL. */
 void record_put(
     struct search *search, struct record_key key, struct bytes bytes, const struct value *old);
 void record_remove(struct search *search, struct record_key key);

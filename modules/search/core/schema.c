@@ -29,6 +29,14 @@ const struct field *schema_find(const struct schema *schema, struct bytes name)
     return NULL;
 }
 
+size_t schema_first_prefix(const struct schema *schema, struct bytes key)
+{
+    size_t i = 0;
+    while (i < schema->prefixes.count && !bytes_have_prefix(key, schema->prefixes.at[i]))
+        i++;
+    return i;
+}
+
 static void parse_separator(struct arguments *arguments, struct field *field)
 {
     struct bytes separator = arguments_text(arguments, "SEPARATOR");

@@ -11,7 +11,7 @@
 enum { FIELDS_MAX = 1024, TEXT_FIELDS_MAX = 128 };
 
 /* A bit for each text field, by its `text_number`. */
-__extension__ typedef unsigned __int128 text_mask;
+__extension__ typedef unsigned __int128 text_mask __attribute__((aligned(8))); /* as work_take() aligns */
 
 enum field_type { FIELD_TEXT, FIELD_TAG, FIELD_NUMERIC, FIELD_GEO, FIELD_VECTOR, FIELD_TYPES };
 
@@ -65,5 +65,7 @@ struct schema {
 bool schema_parse(struct arguments arguments, struct schema *schema_out);
 /* Returns the field with this name, or NULL. */
 const struct field *schema_find(const struct schema *schema, struct bytes name);
+/* Returns the position of the first prefix that the key has, or their count. */
+size_t schema_first_prefix(const struct schema *schema, struct bytes key);
 
 #endif

@@ -126,6 +126,11 @@ void append_sized(struct work *work, struct byte_array *array, struct bytes byte
     append_bytes(work, array, bytes);
 }
 
+int compare_bytes(const void *left, const void *right)
+{
+    return bytes_compare(*(const struct bytes *)left, *(const struct bytes *)right);
+}
+
 uint64_t take_varint(struct search *search, struct bytes *rest)
 {
     uint64_t number;

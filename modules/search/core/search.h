@@ -62,6 +62,12 @@ bool search_expect(struct search *search, bool sound);
  * be stopped. False: the operation has ended. */
 bool search_spend(struct search *search, uint64_t steps);
 
+/* Returns the steps so far. */
+static inline uint64_t search_steps(const struct search *search)
+{
+    return work_steps(search->work) + work_steps(search->scratch);
+}
+
 /* The arguments for "%.*s" in an error that quotes the client. */
 #define SHOWN(text) (int)((text).size < 100 ? (text).size : 100), (const char *)(text).at
 
@@ -104,6 +110,9 @@ static inline struct bytes byte_array_view(const struct byte_array *array)
 {
     return array->count == 0 ? bytes_of("", 0) : bytes_of(array->at, array->count);
 }
+
+/* For qsort() and bsearch() of an array of struct bytes. */
+int compare_bytes(const void *left, const void *right);
 
 /* These take what the appends have written off the front of stored bytes. If it is malformed, they end the operation,
  * empty *rest, and return 0 or no bytes. */

@@ -47,13 +47,13 @@ struct open_tree;
 /* NULL: the operation has ended. */
 struct open_tree *open_tree_new(struct search *search, const struct tree_header *header);
 /* These copy their arguments. A key that is added must be new, and one that is removed must exist. */
-void open_tree_add(struct open_tree *tree, struct bytes key, struct bytes value);
-void open_tree_remove(struct open_tree *tree, struct bytes key);
+void open_tree_add(struct open_tree *open, struct bytes key, struct bytes value);
+void open_tree_remove(struct open_tree *open, struct bytes key);
 /* Writes the changed pages, and updates the header. The tree must not be used afterwards. */
-void open_tree_save(struct open_tree *tree, struct tree_header *header_out);
+void open_tree_save(struct open_tree *open, struct tree_header *header_out);
 /* Moves the cursor to the first key that is not below this one. */
-void open_tree_seek(struct open_tree *tree, struct bytes key);
+void open_tree_seek(struct open_tree *open, struct bytes key);
 /* Returns the entry at the cursor with its whole value, and moves on. False: there is none. */
-bool open_tree_next(struct open_tree *tree, struct tree_entry *entry_out);
+bool open_tree_next(struct open_tree *open, struct tree_entry *entry_out);
 
 #endif

@@ -31,7 +31,7 @@ bool is_separator(uint8_t byte)
 
 static uint8_t ascii_lower(uint8_t byte)
 {
-    return byte + ((uint8_t)(byte - 'A') < 26 ? 'a' - 'A' : 0);
+    return byte >= 'A' && byte <= 'Z' ? byte | ('a' - 'A') : byte;
 }
 
 int32_t code_point_take(struct bytes *text)
@@ -104,11 +104,6 @@ struct bytes text_upper(struct work *work, struct bytes text)
 
 /* ---- stop words ---- */
 
-static int by_bytes(const void *left, const void *right)
-{
-    return bytes_compare(*(const struct bytes *)left, *(const struct bytes *)right);
-}
-
 struct stop_words stop_words_of(struct arguments given)
 {
     struct work *work = given.search->work;
@@ -116,7 +111,7 @@ struct stop_words stop_words_of(struct arguments given)
     if (at == NULL) return (struct stop_words){0};
     for (size_t i = 0; i < given.count; i++)
         at[i] = text_lower(work, given.at[i]);
-    qsort(at, given.count, sizeof *at, by_bytes);
+    qsort(at, given.count, sizeof *at, compare_bytes);
     return (struct stop_words){true, given.count, at};
 }
 
@@ -142,7 +137,7 @@ static bool is_english_stop_word(struct bytes word)
 bool is_stop_word(const struct stop_words *stop_words, struct bytes word)
 {
     if (!stop_words->are_given) return is_english_stop_word(word);
-    return bsearch(&word, stop_words->at, stop_words->count, sizeof word, by_bytes) != NULL;
+    return bsearch(&word, stop_words->at, stop_words->count, sizeof word, compare_bytes) != NULL;
 }
 
 /* ---- stems ---- */
