@@ -26,6 +26,8 @@ layer(modules_search_core SOURCES
   search/core/vector_kernels.c
   search/core/words.c
   USES resp types_collection stemmer::stemmer PkgConfig::UTF8PROC m)
+# These change no result, and let a loop with a root and with comparisons be vectorised.
+set_source_files_properties(search/core/vector_code.c PROPERTIES COMPILE_OPTIONS "-fno-math-errno;-fno-trapping-math")
 layer(modules_quota_ledger SOURCES quota/ledger/heat.c quota/ledger/ledger.c USES cluster_map exec_wire)
 layer(modules_directory_own SOURCES directory/own/channel.c directory/own/check.c directory/own/near.c
   directory/own/own.c directory/own/record.c directory/own/show.c directory/own/step.c

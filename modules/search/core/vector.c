@@ -134,26 +134,35 @@ static void put(const struct vector_type *type, uint8_t *stored, size_t index, d
     }
 }
 
-/* Checks the elements, and gives them the length 1 for COSINE. A zero vector stays, at the distance 1 from all. */
-static bool finish(const struct vector_type *type, uint8_t *stored)
+static double sum_of(
+    const struct vector_type *type, const uint8_t *left, const uint8_t *right, bool is_product)
 {
-    double largest = 0, squares = 0;
-    for (size_t i = 0; i < type->dimensions; i++) {
-        double size = fabs(vector_at(type, stored, i));
-        if (!isfinite(size)) return false;
-        if (size > largest) largest = size;
+    size_t size = vector_stored_size(type);
+    return type->element == VECTOR_FLOAT64 ? kernel_doubles(left, right, size, is_product)
+                                           : kernel_floats(left, right, size, is_product);
+}
+
+/* Checks the elements, and gives them the length 1 for COSINE. A zero vector stays, at the distance 1 from all. */
+static bool finish(struct vector_type type, uint8_t *stored)
+{
+    double squares = sum_of(&type, stored, stored, true);
+    if (!(squares > 1e-20 && squares < FLT_MAX)) {
+        double largest = 0;
+        for (size_t i = 0; i < type.dimensions; i++) {
+            double size = fabs(vector_at(&type, stored, i));
+            if (!isfinite(size)) return false;
+            if (size > largest) largest = size;
+        }
+        if (type.metric != METRIC_COSINE || largest == 0) return true;
+        for (size_t i = 0; i < type.dimensions; i++)
+            put(&type, stored, i, vector_at(&type, stored, i) / largest);
+        squares = sum_of(&type, stored, stored, true);
     }
-    if (type->metric != METRIC_COSINE || largest == 0) return true;
-    /* A power of two changes no digit, and keeps the squares in range. */
-    double scale = ldexp(1, -ilogb(largest > DBL_MIN ? largest : DBL_MIN));
-    for (size_t i = 0; i < type->dimensions; i++) {
-        double element = vector_at(type, stored, i) * scale;
-        squares += element * element;
-    }
+    if (type.metric != METRIC_COSINE) return true;
     /* Redis divides by a float, which shows in the digits of a distance. */
-    double length = type->element == VECTOR_FLOAT64 ? sqrt(squares) : (float)sqrt(squares);
-    for (size_t i = 0; i < type->dimensions; i++)
-        put(type, stored, i, vector_at(type, stored, i) * scale / length);
+    double length = type.element == VECTOR_FLOAT64 ? sqrt(squares) : (float)sqrt(squares);
+    for (size_t i = 0; i < type.dimensions; i++)
+        put(&type, stored, i, vector_at(&type, stored, i) / length);
     return true;
 }
 
@@ -176,7 +185,7 @@ bool vector_from_blob(const struct vector_type *type, const uint8_t *blob, uint8
 {
     if (type->element == VECTOR_FLOAT32 || type->element == VECTOR_FLOAT64) {
         memcpy(stored_out, blob, vector_stored_size(type));
-        return finish(type, stored_out);
+        return finish(*type, stored_out);
     }
     for (size_t i = 0; i < type->dimensions; i++) {
         if (type->element == VECTOR_BFLOAT16) {
@@ -187,7 +196,7 @@ bool vector_from_blob(const struct vector_type *type, const uint8_t *blob, uint8
             put(type, stored_out, i, type->element == VECTOR_INT8 ? (int8_t)blob[i] : blob[i]);
         }
     }
-    return finish(type, stored_out);
+    return finish(*type, stored_out);
 }
 
 /* Returns the number as a blob would have it, or NaN if it does not fit. */
@@ -209,19 +218,13 @@ bool vector_from_numbers(const struct vector_type *type, const double *numbers, 
 {
     for (size_t i = 0; i < type->dimensions; i++)
         put(type, stored_out, i, narrowed(type->element, numbers[i]));
-    return finish(type, stored_out);
+    return finish(*type, stored_out);
 }
 
 double vector_distance(const struct vector_type *type, const uint8_t *left, const uint8_t *right)
 {
-    bool is_product = type->metric != METRIC_L2;
-    double distance;
-    if (type->element == VECTOR_FLOAT64) {
-        double sum = kernel_doubles(left, right, vector_stored_size(type), is_product);
-        distance = is_product ? 1 - sum : sum;
-    } else {
-        float sum = kernel_floats(left, right, vector_stored_size(type), is_product);
-        distance = is_product ? 1 - sum : sum;
-    }
+    double distance = sum_of(type, left, right, type->metric != METRIC_L2);
+    if (type->metric != METRIC_L2)
+        distance = type->element == VECTOR_FLOAT64 ? 1 - distance : 1 - (float)distance;
     return isnan(distance) ? INFINITY : distance; /* products may overflow in both directions */
 }

@@ -14,9 +14,11 @@
 #include "modules/search/core/vector_kernels.h"
 
 /* An estimate is lowered by so many standard deviations of its error. */
-static const double DEVIATIONS = 2.3;
+static const float DEVIATIONS = 2.3f;
 /* The deviation of an estimated cosine, times the root of the bits, at a right angle: sqrt(pi / 2 - 1). */
-static const double SIGN_ERROR = 0.7555;
+static const float SIGN_ERROR = 0.7555f;
+/* The rounding errors of a product, relative to the squared lengths. */
+static const float FLOAT_ERROR = 0x1p-19f;
 
 /* The signs follow this. */
 struct code_header {
@@ -29,9 +31,9 @@ struct code_query {
     enum vector_metric metric;
     size_t blocks;
     struct code_header header;
-    double step; /* the element of the direction that the weight 1 stands for */
-    double rounding; /* the error of a sum of weights, in steps */
-    double spread; /* the error of a cosine at a right angle */
+    float step; /* the element of the direction that the weight 1 stands for */
+    float rounding; /* the error of a sum of weights, in steps */
+    float spread; /* the error of a cosine at a right angle */
     int32_t total; /* of the weights */
     int8_t weights[];
 };
@@ -50,14 +52,16 @@ size_t code_size(const struct vector_type *type)
 /* ---- the rotation ---- */
 
 typedef float quad __attribute__((vector_size(16), aligned(4), may_alias));
+typedef int32_t quad_bits __attribute__((vector_size(16)));
 
 static void flip_signs(struct prng *prng, float *elements, size_t count)
 {
-    static const float factors[2] = {1, -1};
-    for (size_t i = 0; i < count; i += 64) {
-        uint64_t flips = prng_next(prng);
-        for (size_t j = 0; j < 64; j++)
-            elements[i + j] *= factors[flips >> j & 1];
+    uint64_t flips = 0;
+    for (size_t i = 0; i < count; i += 4, flips >>= 4) {
+        if (i % 64 == 0) flips = prng_next(prng);
+        quad_bits is_flipped = ((int32_t)(flips & 15) & (quad_bits){1, 2, 4, 8}) != 0;
+        quad *four = (quad *)(elements + i);
+        *four = (quad)((quad_bits)*four ^ (is_flipped & INT32_MIN));
     }
 }
 
@@ -74,8 +78,8 @@ static void mix(const float *elements, size_t count, float *mixed_out)
     }
 }
 
-/* Rotates a direction, whose length stays 1. Returns the one of the two arrays that has the result. */
-static float *rotate(uint64_t seed, float *elements, float *spare, size_t count)
+/* Rotates a vector, and divides it by `length`. Returns the one of the two arrays that has the result. */
+static float *rotate(uint64_t seed, float *elements, float *spare, size_t count, float length)
 {
     enum { ROUNDS = 3 }; /* fewer leave sparse vectors uneven */
     struct prng prng;
@@ -90,38 +94,42 @@ static float *rotate(uint64_t seed, float *elements, float *spare, size_t count)
             elements = mixed;
         }
     }
-    float shrink = (float)(1 / sqrt(growth));
+    float shrink = (float)(1 / (sqrt(growth) * length));
     for (size_t i = 0; i < count; i += 4)
         *(quad *)(elements + i) *= shrink;
     return elements;
+}
+
+static float length_of(const float *elements, size_t count)
+{
+    const uint8_t *bytes = (const uint8_t *)elements;
+    return sqrtf(kernel_floats(bytes, bytes, count * sizeof *elements, true));
 }
 
 /* Returns the rotated direction of a stored form, in the work's memory. NULL: the work has ended. */
 static const float *split(struct work *work, const struct vector_type *type, uint64_t seed,
     const uint8_t *stored, struct code_header *header_out)
 {
-    size_t bits = code_bits(type);
-    float *direction = work_take_zeroed(work, 2 * bits, sizeof(float));
-    if (direction == NULL || !work_spend(work, bits / 8)) return NULL;
-    double sum = 0, squares = 0;
-    for (size_t i = 0; i < type->dimensions; i++)
-        sum += vector_at(type, stored, i);
-    double mean = sum / type->dimensions, along = sum / sqrt(type->dimensions);
-    for (size_t i = 0; i < type->dimensions; i++) {
-        double rest = vector_at(type, stored, i) - mean;
-        squares += rest * rest;
+    size_t bits = code_bits(type), count = type->dimensions;
+    float *elements = work_take_zeroed(work, 2 * bits, sizeof(float));
+    if (elements == NULL || !work_spend(work, bits / 16)) return NULL;
+    float *zeros = elements + bits;
+    for (size_t i = 0; i < count; i++)
+        elements[i] = (float)vector_at(type, stored, i);
+    float length = length_of(elements, bits);
+    if (!(length > 1e-15f && length < 1e15f)) {
+        *header_out = (struct code_header){.across = length == 0 ? 0 : INFINITY};
+        return zeros;
     }
-    double across = sqrt(squares), size = fabs(along) + across;
-    if (size != 0 && !(size > 1e-15 && size < 1e15)) {
-        *header_out = (struct code_header){.across = INFINITY};
-        return direction;
-    }
-    *header_out = (struct code_header){.along = (float)along, .across = (float)across};
-    if (across == 0) return direction;
-    double shrink = 1 / across;
-    for (size_t i = 0; i < type->dimensions; i++)
-        direction[i] = (float)((vector_at(type, stored, i) - mean) * shrink);
-    return rotate(seed, direction, direction + bits, bits);
+    quad sums = {};
+    for (size_t i = 0; i < bits; i += 4)
+        sums += *(quad *)(elements + i);
+    float mean = (sums[0] + sums[1] + sums[2] + sums[3]) / (float)count;
+    for (size_t i = 0; i < count; i++)
+        elements[i] -= mean;
+    length = length_of(elements, bits);
+    *header_out = (struct code_header){.along = mean * sqrtf((float)count), .across = length};
+    return length == 0 ? zeros : rotate(seed, elements, zeros, bits, length);
 }
 
 void code_encode(struct work *work, const struct vector_type *type, uint64_t seed,
@@ -132,18 +140,21 @@ void code_encode(struct work *work, const struct vector_type *type, uint64_t see
     const float *direction = split(work, type, seed, stored, &header);
     if (direction == NULL) return;
     uint8_t *signs = code_out + sizeof header;
-    double sizes = 0;
-    for (size_t i = 0; i < code_bits(type) / 8; i++) {
+    quad sizes = {};
+    for (size_t i = 0; i < code_bits(type) / 8; i += 4) {
         const float *first =
             direction + i / SIGN_BLOCK_SIZE * SIGN_BLOCK_BITS + i % SIGN_BLOCK_SIZE;
-        unsigned byte = 0;
+        quad_bits bytes = {};
         for (size_t bit = 0; bit < 8; bit++) {
-            byte |= (unsigned)(first[bit * SIGN_BLOCK_SIZE] > 0) << bit;
-            sizes += fabsf(first[bit * SIGN_BLOCK_SIZE]);
+            quad four = *(const quad *)(first + bit * SIGN_BLOCK_SIZE);
+            bytes |= (four > 0) & (1 << bit);
+            sizes += (quad)((quad_bits)four & INT32_MAX);
         }
-        signs[i] = (uint8_t)byte;
+        for (size_t j = 0; j < 4; j++)
+            signs[i + j] = (uint8_t)bytes[j];
     }
-    if (sizes > 0) header.scale = (float)(1 / sizes);
+    float size = sizes[0] + sizes[1] + sizes[2] + sizes[3];
+    if (size > 0) header.scale = 1 / size;
     memcpy(code_out, &header, sizeof header);
     work_release(work, mark);
 }
@@ -164,51 +175,53 @@ const struct code_query *code_query_new(
     }
     query->metric = type->metric;
     query->blocks = bits / SIGN_BLOCK_BITS;
-    query->step = (double)largest / INT8_MAX;
-    query->rounding = DEVIATIONS * sqrt((double)bits / 12);
-    query->spread = DEVIATIONS * SIGN_ERROR / sqrt((double)bits);
+    query->step = largest / INT8_MAX;
+    query->rounding = DEVIATIONS * sqrtf((float)bits / 12);
+    query->spread = DEVIATIONS * SIGN_ERROR / sqrtf((float)bits);
     for (size_t i = 0; i < bits && largest > 0; i++) {
-        query->weights[i] = (int8_t)lrint(direction[i] / query->step);
+        query->weights[i] = (int8_t)lrintf(direction[i] / query->step);
         query->total += query->weights[i];
     }
     return query;
 }
 
 /* Returns the highest cosine c that may have led to this estimate. The error is spread * sqrt(1 - c * c). */
-static double highest_cosine(double estimate, double spread)
+static float highest_cosine(float estimate, float spread)
 {
-    double cosine = estimate < -1 ? -1 : estimate < 1 ? estimate : 1, widened = 1 + spread * spread;
-    return (cosine + spread * sqrt(widened - cosine * cosine)) / widened;
-}
-
-static float lowest_distance(const struct code_query *query, const uint8_t *code, int32_t weight)
-{
-    struct code_header header;
-    memcpy(&header, code, sizeof header);
-    double estimate = (2 * weight - query->total + query->rounding) * query->step * header.scale;
-    double along = header.along, across = header.across;
-    double query_along = query->header.along, query_across = query->header.across;
-    double product =
-        along * query_along + across * query_across * highest_cosine(estimate, query->spread);
-    double squares =
-        along * along + across * across + (query_along * query_along + query_across * query_across);
-    product += squares * 0x1p-22; /* for the rounding of the headers, and of the true distance */
-    double distance = query->metric == METRIC_L2 ? squares - 2 * product : 1 - product;
-    return isnan(distance) ? -INFINITY : (float)distance;
+    float capped = estimate < 1 ? estimate : 1, cosine = capped > -1 ? capped : -1;
+    float widened = 1 + spread * spread;
+    return (cosine + spread * sqrtf(widened - cosine * cosine)) * (1 / widened);
 }
 
 void code_estimate(const struct code_query *query, const uint8_t *codes, size_t stride,
     size_t count, float *distances_out)
 {
-    enum { BATCH = 64 };
-    int32_t weights[BATCH];
+    enum { BATCH = 32 };
+    int32_t weights[BATCH] = {};
+    float along[BATCH] = {}, across[BATCH] = {}, scale[BATCH] = {}, distances[BATCH];
+    struct code_header own = query->header, header;
+    float own_squares = own.along * own.along + own.across * own.across;
+    float share = query->metric == METRIC_L2 ? 1 : 0; /* of the squared lengths in a distance */
     for (size_t first = 0; first < count; first += BATCH) {
         size_t batch = count - first < BATCH ? count - first : BATCH;
-        kernel_weigh(query->weights, query->blocks,
-            codes + first * stride + sizeof(struct code_header), stride, batch, weights);
+        kernel_weigh(query->weights, query->blocks, codes + first * stride + sizeof header, stride,
+            batch, weights);
         for (size_t i = 0; i < batch; i++) {
-            distances_out[first + i] =
-                lowest_distance(query, codes + (first + i) * stride, weights[i]);
+            memcpy(&header, codes + (first + i) * stride, sizeof header);
+            along[i] = header.along;
+            across[i] = header.across;
+            scale[i] = header.scale;
         }
+        /* The count is fixed so that the compiler vectorises this loop. */
+        for (size_t i = 0; i < BATCH; i++) {
+            float steps = (float)(2 * weights[i] - query->total) + query->rounding;
+            float cosine = highest_cosine(steps * query->step * scale[i], query->spread);
+            float squares = along[i] * along[i] + across[i] * across[i] + own_squares;
+            float product =
+                along[i] * own.along + across[i] * own.across * cosine + squares * FLOAT_ERROR;
+            float distance = share * squares + (1 - share) - (1 + share) * product;
+            distances[i] = distance > -INFINITY ? distance : -INFINITY; /* also for NaN */
+        }
+        memcpy(distances_out + first, distances, batch * sizeof *distances);
     }
 }
