@@ -16,7 +16,7 @@ import subprocess
 import threading
 import time
 
-from bench.peers import backlog, bitmap, chart, continuous, documents, large, migration, one_core, threads
+from bench.peers import backlog, bitmap, chart, continuous, documents, large, migration, one_core, search, threads
 from bench.runner.client import ask
 from bench.runner.lab import ROOT, Failure, Skip, anonymous_bytes, backup, describe_machine, folder_bytes, free_port, wait_until_calm
 from bench.runner.main import Suite
@@ -588,6 +588,7 @@ ROWS = {
     "follow": follow_rows,
     "overwrite": overwrite_rows,
     **documents.ROWS,
+    **search.ROWS,
     **COLLECTION_ROWS,
     **CORE_ROWS,
 }
@@ -600,12 +601,17 @@ def add_flags(parser):
     parser.add_argument("--checkpoints", type=int, metavar="N",
                         help="those that overwrite get more rounds until Duramen has made so many (default 3; with --quick 0)")
     parser.add_argument("--queue-seconds", type=float, help="length of the row queue (default 180; with --quick 15)")
+    parser.add_argument("--search-size", type=float, metavar="SHARE",
+                        help="share of their data that the rows named search-... use (default 1; with --quick 0.02)")
+    parser.add_argument("--faiss-python", default="/usr/bin/python3", metavar="PROGRAM",
+                        help="a Python that has faiss and numpy (default %(default)s)")
     parser.add_argument("--plot", metavar="FILE.svg", help="draw the rows that compare a rate with a peer's")
 
 
 def set_defaults(options):
     options.keys = options.keys or (100_000 if options.quick else 1_000_000)
     options.queue_seconds = options.queue_seconds or (15.0 if options.quick else 180.0)
+    options.search_size = options.search_size or (0.02 if options.quick else 1.0)
     if options.checkpoints is None:
         options.checkpoints = 0 if options.quick else 3
     options.names = options.names or list(COLLECTION_ROWS if options.collections else CORE_ROWS if options.one_core else ROWS)

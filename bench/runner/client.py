@@ -2,13 +2,18 @@
 
 import socket
 from collections.abc import Iterable, Sequence
-from typing import Self
+from typing import Any, Self
 
 from bench.runner.lab import Failure
 
 
+def encode(*words: object) -> bytes:
+    encoded = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+    return b"*%d\r\n" % len(encoded) + b"".join([b"$%d\r\n%s\r\n" % (len(word), word) for word in encoded])
+
+
 class Client:
-    """Takes replies that are no arrays. An error reply raises Failure."""
+    """Only read_nested() takes arrays. An error reply raises Failure."""
 
     def __init__(self, address: str) -> None:
         host, port = address.split(":")
@@ -30,10 +35,14 @@ class Client:
             return line[1:-2]
         return None if int(line[1:]) < 0 else self.replies.read(int(line[1:]) + 2)[:-2]
 
+    def read_nested(self) -> Any:
+        if self.replies.peek(1)[:1] != b"*":
+            return self.read()
+        return [self.read_nested() for _ in range(int(self.replies.readline()[1:]))]
+
     def pipeline(self, commands: Iterable[Sequence[object]]) -> list[bytes | None]:
-        encoded = [[str(word).encode() for word in command] for command in commands]
-        self.socket.sendall(b"".join(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
-                                     for words in encoded))
+        encoded = [encode(*command) for command in commands]
+        self.socket.sendall(b"".join(encoded))
         return [self.read() for _ in encoded]
 
     def ask(self, *words: object) -> bytes:

@@ -35,7 +35,7 @@ void kernel_use_baseline(void)
 
 /* ---- distances ---- */
 
-/* Defines kernel_NAME(). Four sums side by side hide the latency of an addition. */
+/* Defines the kernel for one type. Four sums side by side hide the latency of an addition. */
 #define DEFINE_DISTANCE(name, real)                                                                \
     typedef real name##_lanes __attribute__((vector_size(32)));                                    \
                                                                                                    \
