@@ -19,10 +19,13 @@ layer(modules_pubsub_core SOURCES pubsub/core/link.c pubsub/core/order.c pubsub/
   USES exec_wire)
 layer(modules_search_core SOURCES
   search/core/arguments.c
+  search/core/cell.c
+  search/core/expression.c
+  search/core/functions.c
   search/core/schema.c
   search/core/search.c
   search/core/words.c
-  USES resp types_collection stemmer::stemmer PkgConfig::UTF8PROC m)
+  USES resp types types_collection stemmer::stemmer PkgConfig::UTF8PROC m)
 layer(modules_quota_ledger SOURCES quota/ledger/heat.c quota/ledger/ledger.c USES cluster_map exec_wire)
 layer(modules_directory_own SOURCES directory/own/channel.c directory/own/check.c directory/own/near.c
   directory/own/own.c directory/own/record.c directory/own/show.c directory/own/step.c

@@ -4,7 +4,9 @@
 #include "modules/search/core/arguments.h"
 #include "modules/search/core/cell.h"
 
-/* The expressions of APPLY and FILTER in FT.AGGREGATE, and of FILTER in FT.CREATE. */
+/* The expressions of APPLY and FILTER in FT.AGGREGATE, and of FILTER in FT.CREATE.
+ *
+ * A comparison with an absent property is false. Arithmetic on one, and a function of one, are absent too. */
 
 struct expression;
 
