@@ -22,6 +22,9 @@ layer(modules_search_core SOURCES
   search/core/cell.c
   search/core/expression.c
   search/core/functions.c
+  search/core/pipeline_plan.c
+  search/core/pipeline_run.c
+  search/core/reducer.c
   search/core/schema.c
   search/core/search.c
   search/core/words.c
