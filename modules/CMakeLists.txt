@@ -22,11 +22,19 @@ layer(modules_search_core SOURCES
   search/core/cell.c
   search/core/expression.c
   search/core/functions.c
+  search/core/pattern.c
   search/core/pipeline_plan.c
   search/core/pipeline_run.c
+  search/core/query.c
+  search/core/query_clause.c
+  search/core/query_token.c
+  search/core/query_vector.c
   search/core/reducer.c
   search/core/schema.c
   search/core/search.c
+  search/core/vector.c
+  search/core/vector_code.c
+  search/core/vector_kernels.c
   search/core/words.c
   USES resp types types_collection stemmer::stemmer PkgConfig::UTF8PROC m)
 layer(modules_quota_ledger SOURCES quota/ledger/heat.c quota/ledger/ledger.c USES cluster_map exec_wire)
