@@ -1,1 +1,2 @@
 unit_test(test_query USES modules_search_core SUITES query pattern)
+unit_test(test_expression USES modules_search_core SUITES expression cell)
