@@ -19,11 +19,17 @@ layer(modules_pubsub_core SOURCES pubsub/core/link.c pubsub/core/order.c pubsub/
   USES exec_wire)
 layer(modules_search_core SOURCES
   search/core/arguments.c
+  search/core/cell.c
+  search/core/expression.c
+  search/core/functions.c
   search/core/pattern.c
+  search/core/pipeline_plan.c
+  search/core/pipeline_run.c
   search/core/query.c
   search/core/query_clause.c
   search/core/query_token.c
   search/core/query_vector.c
+  search/core/reducer.c
   search/core/schema.c
   search/core/search.c
   search/core/vector.c
