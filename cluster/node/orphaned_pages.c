@@ -1,5 +1,6 @@
 #include "cluster/node/chore.h"
 #include "cluster/node/txn_internal.h"
+#include "storage/index_id.h"
 #include "storage/orphans.h"
 
 /* A range's leader deletes the pages that its scrub has found with neither a key nor a garbage collection task. */
@@ -24,6 +25,7 @@ static bool list_page(void *ctx, struct bytes key, const struct value *page)
 static bool delete_orphaned(struct node *node, struct orphan *orphan)
 {
     uint16_t range = orphan->range;
+    ASSERT(!is_index_record(bytes_of(orphan->id, VALUE_ID_SIZE)));
     if (!node_serves(node, range)) return false;
     uint16_t bucket = node_stored_bucket(node, range, NODE_PART_BUCKETS + orphan->bucket);
     if (!node_is_of_collections(bucket)) return false; /* a regrouping clears that set */

@@ -1,6 +1,7 @@
 #include "cluster/node/chore.h"
 #include "cluster/node/usage.h"
 #include "cluster/node/use_record.h"
+#include "storage/index_id.h"
 
 /* The invariant of use_record.c: what a range has counted for a bucket is what it stores. */
 
@@ -10,7 +11,7 @@ struct audit {
     uint16_t bucket;
     bool unreadable;
     const char *fault;
-    int64_t live_bytes; /* in the size records of collections that have a key */
+    int64_t live_bytes; /* in the size records of indexes, and of collections that have a key */
     int64_t sized_bytes; /* in all size records */
     bool sweeps; /* some parts wait for their removal */
 };
@@ -74,7 +75,9 @@ static void on_size(struct audit *audit, struct bytes id, const struct value *va
 {
     uint8_t at[DELETED_KEY_SIZE];
     (void)value;
-    audit->sized_bytes += check_size(audit, id);
+    int64_t size = check_size(audit, id);
+    audit->sized_bytes += size;
+    if (is_index_record(id)) audit->live_bytes += size;
     if (id.size == VALUE_ID_SIZE &&
         add_up(audit, NODE_CHORE_BUCKETS + audit->bucket, chore_deleted_key(id.at, at), NULL)
                 .of[QUOTA_KEYS] > 0)

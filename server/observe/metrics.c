@@ -378,7 +378,8 @@ static void metrics_storage(struct buffer *out, struct server *server, const str
     gauge(out, "keys", "Keys of all buckets, expired ones not yet removed included.",
         report_all_keys(server));
     gauge(out, "collection_parts",
-        "Pages and long strings of large collections; not counted as keys.", server->report.parts);
+        "Pages of large collections and of search indexes; not counted as keys.",
+        server->report.parts);
     gauge(out, "collection_chores",
         "Deleted collections that await garbage collection, and hashes with fields that expire.",
         server->report.chores);

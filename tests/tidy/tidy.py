@@ -45,7 +45,7 @@ FOLDERS = {
     "cluster/map": "",
     "storage/archive": "wal storage cluster/map/bucket_record.h cluster/map/members.h",
     "types": "",
-    "types/collection": "storage/effect.h storage/memtable.h storage/range_check.h",
+    "types/collection": "storage/effect.h storage/index_id.h storage/memtable.h storage/range_check.h",
     "types/rdb": TYPES,
     "types/bloom": TYPES + "types/collection/form.h types/collection/internal.h types/rdb",
     "types/json": TYPES + "types/collection/form.h types/collection/internal.h types/rdb",

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "storage/index_id.h"
 #include "tests/types/shelf.h"
 #include "types/collection/check.h"
 #include "types/collection/stream.h"
@@ -143,6 +144,17 @@ Test(check, a_header_of_another_time_does_not_match_the_counts)
         cr_assert_eq(run_with(&shelf, (struct trial){.value = older}).broken, 1);
         shelf_deinit(&shelf);
     }
+}
+
+Test(check, the_records_of_an_index_need_no_key)
+{
+    struct shelf shelf;
+    uint8_t id[VALUE_ID_SIZE] = {0};
+    fill(&shelf, TYPE_HASH, 600);
+    cr_assert_eq(run(&shelf, bytes_of(id, sizeof id), (struct trial){0}).ownerless, 1);
+    (void)index_id_prefix(5, id);
+    cr_assert(is_sound(run(&shelf, bytes_of(id, sizeof id), (struct trial){0})));
+    shelf_deinit(&shelf);
 }
 
 Test(check, garbage_is_orphaned_only_without_its_chore)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "storage/index_id.h"
 #include "types/collection/form.h"
 
 /* Headers come first, and are kept. The parts of one collection are adjacent, but in no tree order, and a part does
@@ -363,7 +364,7 @@ void collection_check_part(
 {
     struct outline *outline = &check->open;
     struct name name = name_of(bucket, key);
-    if (key.size != PART_KEY_SIZE) return;
+    if (key.size != PART_KEY_SIZE || is_index_record(key)) return;
     if (by_name(&name, outline) != 0) close_outline(check);
     outline->name = name;
     if (outline->skipped) return;

@@ -5,7 +5,8 @@
 
 /* Checks the structure of the collections of one range: every value can be decoded, every page and string that a
  * collection refers to exists exactly once, the counts in headers and pages agree with the leaves, and every *part* (a
- * page or long string) belongs to a collection or waits for garbage collection. Pure.
+ * page or long string) belongs to a collection or waits for garbage collection. The records of search indexes are
+ * stored among the parts, and are ignored. Pure.
  *
  * The caller adds all keys, then all parts, then all GC tasks (*chores*), each sorted by bucket and key. The store and
  * a backup have this order, so the check needs one sequential pass and no lookups. Buckets with higher numbers may
