@@ -11,6 +11,7 @@
 #include "cluster/node/past.h"
 #include "cluster/node/txn.h"
 #include "exec/call/rpc.h"
+#include "storage/index_id.h"
 #include "storage/patch.h"
 
 /* A mover works in rounds, and begins the next one when all targets have committed the last. A round first takes the
@@ -21,6 +22,9 @@
  * The parts and chores of a large collection begin with its id, which has the slot of its key, and they do not name
  * that key. So the mover *adopts* an id when it meets the header: from then on it passes on effects with that id, and
  * it reads the records that have the id already. Records of other ids are garbage, and stay behind.
+ *
+ * The records of search indexes have no header. They all go to the new slot, in a pass of their own. A bucket is spread
+ * only without an index (regroup_range.c), so then they are garbage.
  *
  * A range keeps the replies of DURAMEN.ONCE for all its buckets together, so every target gets all of them. */
 
@@ -44,7 +48,7 @@ struct target {
     uint64_t offset; /* bytes of all effects for it so far */
 };
 
-enum pass { PASS_KEYS, PASS_REPLIES, PASS_DONE };
+enum pass { PASS_INDEXES, PASS_KEYS, PASS_REPLIES, PASS_DONE };
 
 struct mover {
     struct list_link link;
@@ -66,6 +70,7 @@ struct mover {
 
     enum pass pass;
     struct node_position position;
+    uint8_t index_prefix[INDEX_ID_PREFIX_SIZE]; /* in the old place */
     bool has_field_expiry; /* some chore for expiring fields was sent */
 
     struct table ids; /* of struct adopted */
@@ -220,8 +225,10 @@ static void add_part_or_chore(struct mover *mover, const struct effect *effect)
         add_field_expiry(mover, effect->value, slot_for(mover, effect->value));
     if (effect->key.size <= VALUE_ID_SIZE) return;
     const struct adopted *adopted = find_adopted(mover, effect->key.at);
-    uint8_t *key = adopted != NULL ? add_at(mover, adopted->slot, effect) : NULL;
-    if (key != NULL) node_move_id(key, adopted->slot);
+    uint16_t slot = adopted != NULL ? adopted->slot : SLOT_SPREAD;
+    if (is_index_record(effect->key)) slot = mover->to_slot;
+    uint8_t *key = slot != SLOT_SPREAD ? add_at(mover, slot, effect) : NULL;
+    if (key != NULL) node_move_id(key, slot);
 }
 
 /* The target's values have other versions, so it gets whole ones, as they are now. If a value is newer than the entry,
@@ -329,7 +336,7 @@ static bool take_record(void *ctx, struct bytes key, const struct value *value)
     } else {
         add_part_or_chore(mover, &effect);
     }
-    if (reading->bucket != ONCE_BUCKET && mover->pass == PASS_KEYS)
+    if (reading->bucket != ONCE_BUCKET && mover->pass <= PASS_KEYS)
         mover->copied += regroup_weight(key, value);
     reading->is_late = mover->pass != PASS_DONE && !op_in_time(mover->host);
     return mover->round_bytes < reading->stop_at && !reading->is_late;
@@ -368,8 +375,10 @@ static bool read_pass(struct reading *reading)
 {
     struct mover *mover = reading->mover;
     ASSERT(mover->pass != PASS_DONE && mover->read == mover->adopted.count);
-    reading->prefix = bytes_of("", 0);
+    bool of_indexes = mover->pass == PASS_INDEXES;
+    reading->prefix = bytes_of(mover->index_prefix, of_indexes ? INDEX_ID_PREFIX_SIZE : 0);
     uint16_t bucket = mover->pass == PASS_KEYS ? mover->source : ONCE_BUCKET;
+    if (of_indexes) bucket = NODE_PART_BUCKETS + mover->source;
     if (!read_records(reading, bucket, &mover->position)) return false;
     mover->position.range = 0;
     mover->pass++;
@@ -488,7 +497,13 @@ void mover_start(struct op_host *host, uint16_t range, uint16_t bucket)
     mover->term = node_term(node, range);
     mover->start = node_proposed(node, range);
     mover->source = node_regroup_source(node, bucket);
-    mover->version_base = node_bucket_settings(node, mover->source)->layout.version_base;
+    const struct bucket_settings *source = node_bucket_settings(node, mover->source);
+    mover->version_base = source->layout.version_base;
+    mover->pass = source->together && !spreads ? PASS_INDEXES : PASS_KEYS;
+    if (mover->pass == PASS_INDEXES) {
+        mover->position =
+            node_position_behind(range, index_id_prefix(source->slot, mover->index_prefix));
+    }
     mover->next = mover->start + 1;
     mover->first_target = spreads ? 1 : map_slot_range(layout->to_slot, node_ranges(node));
     mover->target_count = count;
