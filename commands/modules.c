@@ -75,7 +75,8 @@ void modules_register(void)
         .refresh_databases = databases_refresh,
         .gather = auto_gather,
         .confirm_spread = together_check,
-        .is_restoring = fill_is_locked};
+        .is_restoring = fill_is_locked,
+        .is_filling = fill_is_filling};
     modules_set_closing_order(in_closing_order);
     for (size_t i = 0; i < sizeof in_turn_order / sizeof *in_turn_order; i++) {
         module_register(in_turn_order[i]);

@@ -93,6 +93,8 @@ struct exec_hooks {
     /* Returns whether an unfinished restore locks the bucket, as the local replica of `range` shows; 0 stands for any
      * range. NODE_ALL_BUCKETS checks only for a restore of the whole cluster. */
     bool (*is_restoring)(struct op_host *host, uint16_t range, uint16_t bucket);
+    /* Also true for the spare bucket of `restore --replace`, which has no lock. `range` must not be 0. */
+    bool (*is_filling)(struct op_host *host, uint16_t range, uint16_t bucket);
 };
 
 /* Filled by modules_register(), before any other thread looks at it. */

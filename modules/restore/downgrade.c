@@ -14,6 +14,7 @@
 #include "modules/acl/users.h"
 #include "modules/lua/catalog.h"
 #include "modules/restore/spool.h"
+#include "storage/index_id.h"
 #include "types/collection/paged_string.h"
 #include "types/collection/stream.h"
 
@@ -34,7 +35,7 @@ struct downgrade {
     struct downgrade_config config;
     struct backup_header header; /* of the result; `ranges` is 0 before the first bytes */
     bool passes_through, is_refused;
-    bool may_have_modules; /* their types */
+    bool may_have_modules; /* their types, or search indexes */
     bool keeps_log; /* the result is a state of the cluster's log */
     bool writes_staged; /* then the second pass takes a range's plain numbers first */
     struct memtable *edits; /* under plain numbers */
@@ -414,7 +415,8 @@ static void convert_entry(struct spool *spool, struct backup_entry entry)
     }
 }
 
-/* No conversion removes a value of a newer type, so even one that has expired or is being moved counts. */
+/* No conversion removes a value of a newer type, so even one that has expired or is being moved counts. Likewise the
+ * records of a dropped index count until garbage collection has removed them. */
 static void find_newer_type(struct spool *spool, struct backup_entry entry)
 {
     struct downgrade *self = (struct downgrade *)spool;
@@ -422,8 +424,10 @@ static void find_newer_type(struct spool *spool, struct backup_entry entry)
     const struct value_type *type = value_type_row(entry.value.flags);
     char what[64];
     keep_alive(self);
-    if (entry.range == META_RANGE || stored.kind != NODE_KEY_BUCKETS || type->level <= LEVEL_LARGE)
-        return;
+    if (entry.range == META_RANGE) return;
+    if (stored.kind == NODE_PART_BUCKETS && is_index_record(name_of(&entry)))
+        refuse(self, stored.owner, "a search index");
+    if (stored.kind != NODE_KEY_BUCKETS || type->level <= LEVEL_LARGE) return;
     (void)snprintf(what, sizeof what, "a key of type %s", type->name);
     refuse(self, stored.owner, what);
 }

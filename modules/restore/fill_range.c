@@ -697,6 +697,14 @@ static bool may_be_running(struct op_host *host, uint16_t range, uint16_t scope)
     return err == OK ? !has_ended(record.bytes) : err != ERR_NOT_FOUND;
 }
 
+bool fill_is_filling(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    const char *name = node_bucket_name(host->node, bucket);
+    return fill_is_locked(host, range, bucket) ||
+        (name != NULL && bytes_have_prefix(bytes_of_text(name), bytes_of_text(FILL_SPARE_PREFIX)) &&
+            may_be_running(host, range, bucket));
+}
+
 /* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. A
  * spread also waits for other keys, because it would make the restore fail (FILL_GATHERED). */
 static bool may_regroup(struct op_host *host, uint16_t range, uint16_t bucket)

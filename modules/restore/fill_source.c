@@ -4,10 +4,12 @@
 
 #include "base/check.h"
 #include "cluster/node/chore.h"
+#include "cluster/node/level.h"
 #include "cluster/node/users.h"
 #include "exec/dispatch/once.h"
 #include "modules/directory/own/record.h"
 #include "modules/jobs/job.h"
+#include "storage/index_id.h"
 
 void source_deinit(struct source *source)
 {
@@ -122,6 +124,9 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
         source->streams = true;
     if (bucket < NODE_BUCKETS_MAX && value_type_row(entry->value.flags)->level > source->type_level)
         source->type_level = value_type_row(entry->value.flags)->level;
+    if (stored_decode(bucket).kind == NODE_PART_BUCKETS && is_index_record(user_key(entry)) &&
+        source->type_level < LEVEL_MODULE_TYPES)
+        source->type_level = LEVEL_MODULE_TYPES;
     if (stored_decode(bucket).kind == NODE_VERTEX_BUCKETS) learn_fence(source, entry);
     return bucket == OWN_LANE_BUCKET ? learn_lane(source, entry) : OK;
 }

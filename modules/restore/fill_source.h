@@ -41,7 +41,7 @@ struct source {
     uint64_t fence, lead; /* the highest of any key, and of any range */
     bool collections; /* the backup needs LEVEL_COLLECTIONS */
     bool streams; /* or sorted sets with stale members: both may need level 6 */
-    uint16_t type_level; /* the highest that the type of a key needs */
+    uint16_t type_level; /* the highest that the type of a key, or an index, needs */
     bool is_narrowed; /* by source_narrow() */
     struct buffer users; /* as users_restore() takes them */
     uint64_t parts[SOURCE_PARTS]; /* entries of each */
