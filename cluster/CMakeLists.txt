@@ -14,7 +14,8 @@ layer(cluster_replica
 layer(cluster_node
   SOURCES node/node.c node/clock.c node/stall.c node/keepalive.c node/long_command.c node/affinity.c
     node/node_check.c node/peer.c node/view.c node/serves.c node/expiry.c node/read_ticket.c node/read_index.c
-    node/orphaned_pages.c node/txn.c node/txn_admit.c node/txn_commit.c node/txn_compact.c node/txn_copies.c node/txn_gc.c node/txn_effects.c node/txn_patch.c node/txn_usage.c
+    node/orphaned_pages.c node/txn.c node/txn_admit.c node/txn_commit.c node/txn_compact.c node/txn_copies.c node/txn_gc.c node/txn_effects.c
+    node/txn_marks.c node/txn_patch.c node/txn_usage.c
     node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/regroup.c node/staging.c node/tuning.c node/use_record.c node/use_check.c node/usage.c node/request.c node/request_evaluate.c node/request_holders.c node/request_wake.c node/offer.c node/client_pool.c node/backpressure.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c
     node/announce.c node/join.c node/starts.c node/moved.c node/detector.c node/reports.c node/survey.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/users.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c node/salvage.c node/last_backup.c node/master.c node/master_record.c node/past.c
     node/whole_values.c

@@ -3,4 +3,4 @@ layer(commands SOURCES bitmap.c bloom.c collection_scan.c database.c dump.c elem
   key.c keyspace.c lcs.c list.c modules.c set.c sliced.c
   sort.c stream.c stream_group.c stream_info.c stream_pending.c stream_read.c stream_write.c string.c versioned.c
   zset.c zset_combine.c zset_range.c
-  USES modules_buckets modules_changefeed modules_migration modules_restore m)
+  USES modules_buckets modules_changefeed modules_migration modules_restore modules_search m)

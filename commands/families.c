@@ -5,6 +5,7 @@
 #include "modules/acl/users.h"
 #include "modules/directory/own.h"
 #include "modules/leaderless/leaderless.h"
+#include "modules/search/search.h"
 
 void commands_register(void)
 {
@@ -26,7 +27,8 @@ void commands_register(void)
         {commands_stream_pending, "stream"}, {commands_stream_info, "stream"},
         {commands_geo, "geo"}, {commands_pubsub, "pubsub"}, {commands_sort, "generic"},
         {commands_database, "generic"}, {commands_migration, "server"}, {commands_increx, "string"},
-        {commands_json_read, "json"}, {commands_json_write, "json"}, {commands_bloom, "bloom"}};
+        {commands_json_read, "json"}, {commands_json_write, "json"}, {commands_bloom, "bloom"},
+        {commands_search, "search"}};
     modules_register();
     if (command_find(bytes_of_text(families[0].rows->name)) != NULL) return;
     mode_register(&mode_directory);

@@ -26,6 +26,7 @@
 #include "modules/quota/quota.h"
 #include "modules/restore/fill.h"
 #include "modules/restore/log_fetch.h"
+#include "modules/search/search.h"
 
 /* The list of modules, in the order of their turns.
  *
@@ -36,7 +37,8 @@ static struct module *const in_turn_order[] = {&users_module, &quota_module, &ti
     &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module, &chore_module,
     &build_module, &restore_module, &log_fetch_module, &together_module, &quota_request_module,
     &layout_module, &auto_gather_module, &databases_module, &reclaim_module, &coordinator_module,
-    &mover_module, &regroup_range_module, &leaf_hints_module, &migration_module};
+    &mover_module, &regroup_range_module, &leaf_hints_module, &migration_module,
+    &search_module};
 
 /* The modules that have a close(). A module closes before those that it uses. */
 static const struct module *const in_closing_order[] = {&quota_module, &pubsub_module,
@@ -72,6 +74,8 @@ void modules_register(void)
         .notify_delete = outbox_note_delete,
         .notify_emptied = outbox_note_emptied,
         .notify_hash = outbox_note_hash,
+        .index_command = search_index_command,
+        .index_before_commit = search_index_before_commit,
         .refresh_databases = databases_refresh,
         .gather = auto_gather,
         .confirm_spread = together_check,

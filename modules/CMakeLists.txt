@@ -17,25 +17,16 @@ layer(modules_lua_sandbox SOURCES lua/sandbox/array.c lua/sandbox/base.c lua/san
   USES resp types PkgConfig::LUA PkgConfig::OPENSSL m)
 layer(modules_pubsub_core SOURCES pubsub/core/link.c pubsub/core/order.c pubsub/core/pubsub.c pubsub/core/records.c pubsub/core/topics.c
   USES exec_wire)
-layer(modules_search_core SOURCES
-  search/core/arguments.c
-  search/core/cell.c
-  search/core/expression.c
-  search/core/functions.c
-  search/core/pattern.c
-  search/core/pipeline_plan.c
-  search/core/pipeline_run.c
-  search/core/query.c
-  search/core/query_clause.c
-  search/core/query_token.c
-  search/core/query_vector.c
-  search/core/reducer.c
-  search/core/schema.c
-  search/core/search.c
-  search/core/vector.c
-  search/core/vector_code.c
-  search/core/vector_kernels.c
-  search/core/words.c
+layer(modules_search_core SOURCES search/core/arguments.c search/core/backfill.c search/core/catalog.c
+  search/core/cell.c search/core/check.c search/core/document.c search/core/entries.c search/core/expiry.c
+  search/core/expression.c search/core/extract.c search/core/flush.c search/core/functions.c search/core/hit.c
+  search/core/index.c search/core/match.c search/core/match_text.c search/core/match_values.c search/core/merge.c
+  search/core/nearest.c search/core/numbers.c search/core/pattern.c search/core/pipeline_plan.c
+  search/core/pipeline_run.c search/core/postings.c search/core/query.c search/core/query_clause.c
+  search/core/query_token.c search/core/query_vector.c search/core/rank.c search/core/records.c search/core/reducer.c
+  search/core/schema.c search/core/search.c search/core/segments.c search/core/top.c search/core/tree.c
+  search/core/update.c search/core/vector.c search/core/vector_code.c search/core/vector_kernels.c
+  search/core/vector_records.c search/core/words.c
   USES resp types types_collection stemmer::stemmer PkgConfig::UTF8PROC m)
 # These change no result, and let a loop with a root and with comparisons be vectorised.
 set_source_files_properties(search/core/vector_code.c PROPERTIES COMPILE_OPTIONS "-fno-math-errno;-fno-trapping-math")
@@ -66,6 +57,9 @@ layer(modules_pubsub SOURCES pubsub/classes.c pubsub/commands.c pubsub/messages.
 layer(modules_lua SOURCES lua/catalog.c lua/catalog_copy.c lua/eval.c lua/eval_prepare.c lua/eval_time.c
   lua/function_commands.c lua/script_commands.c
   USES modules_acl modules_lua_sandbox types_rdb)
+layer(modules_search SOURCES search/command.c search/command_aggregate.c search/command_index.c search/command_info.c
+  search/command_search.c search/cursor.c search/indexer.c search/store.c search/upkeep.c
+  USES modules_acl modules_search_core)
 layer(modules_quota SOURCES quota/evict.c quota/quota.c quota/quota_book.c quota/syntax.c
   USES modules_pubsub modules_quota_ledger)
 layer(modules_buckets SOURCES buckets/bucket.c buckets/commands.c buckets/quota_requests.c buckets/together.c

@@ -178,10 +178,10 @@ size_t answer_array_begin(struct answer *answer)
     return place;
 }
 
-void answer_array_end(struct answer *answer, size_t place, uint64_t count)
+static void put_header(struct answer *answer, size_t place, char type, uint64_t count)
 {
     struct buffer *out = answer->out;
-    char header[ARRAY_HEADER_MAX] = "*";
+    char header[ARRAY_HEADER_MAX] = {type};
     if (place == SIZE_MAX) return;
     size_t size = 1 + decimal_unsigned(count, header + 1);
     header[size++] = '\r';
@@ -191,6 +191,17 @@ void answer_array_end(struct answer *answer, size_t place, uint64_t count)
     memcpy(at, header, size);
     memmove(at + size, at + ARRAY_HEADER_MAX, body);
     out->size -= ARRAY_HEADER_MAX - size;
+}
+
+void answer_array_end(struct answer *answer, size_t place, uint64_t count)
+{
+    put_header(answer, place, '*', count);
+}
+
+void answer_map_end(struct answer *answer, size_t place, uint64_t pairs)
+{
+    bool native = answer->format->version >= 3;
+    put_header(answer, place, native ? '%' : '*', native ? pairs : 2 * pairs);
 }
 
 void answer_back(struct answer *answer, size_t size)

@@ -200,6 +200,7 @@ static inline void answer_pair(struct answer *answer)
 /* An array whose count is known only at the end: answer_array_begin() returns the place for answer_array_end(). */
 size_t answer_array_begin(struct answer *answer);
 void answer_array_end(struct answer *answer, size_t place, uint64_t count);
+void answer_map_end(struct answer *answer, size_t place, uint64_t pairs);
 
 /* The text is for people: a sentence without a full stop. Returns false, for a caller that fails with it. */
 bool answer_error(struct answer *answer, enum answer_error error, const char *format, ...)

@@ -25,4 +25,24 @@ static inline bool is_index_record(struct bytes key)
     return key.size >= VALUE_ID_SIZE && load_u64_be(key.at) << 16 == UINT64_MAX << 16;
 }
 
+/* The records of a bucket as a whole have the index 0 and the table 0. */
+enum { META_CATALOG = 1, META_STALE, META_CURSORS };
+enum { INDEX_RECORD_KEY_SIZE = VALUE_ID_SIZE + sizeof(uint64_t) };
+
+static inline struct bytes index_meta_key(
+    uint16_t slot, uint64_t number, uint8_t at[INDEX_RECORD_KEY_SIZE])
+{
+    (void)index_id_prefix(slot, at);
+    store_u64_be(at + INDEX_ID_PREFIX_SIZE, 0);
+    store_u64_be(at + VALUE_ID_SIZE, number);
+    return bytes_of(at, INDEX_RECORD_KEY_SIZE);
+}
+
+static inline bool is_catalog_or_stale_flag(struct bytes key)
+{
+    return key.size == INDEX_RECORD_KEY_SIZE && is_index_record(key) &&
+        load_u64_be(key.at + INDEX_ID_PREFIX_SIZE) == 0 &&
+        load_u64_be(key.at + VALUE_ID_SIZE) <= META_STALE;
+}
+
 #endif

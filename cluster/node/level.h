@@ -57,6 +57,7 @@ enum {
     LEVEL_DROP_JOINS = 8, /* a node that is admitted and does not start is dropped */
     LEVEL_STORED_VALUES = 8, /* snapshots have compressed values, and their dictionaries */
     LEVEL_MODULE_TYPES = 8, /* the first MODULE rows of REGISTRY_VALUE_TYPES */
+    LEVEL_SEARCH = 8, /* buckets have search indexes */
     LEVEL_READ_INDEX = 8, /* followers serve linearizable reads */
 };
 

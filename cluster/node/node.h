@@ -105,6 +105,9 @@ struct node_config {
     void (*due)(void *ctx, uint16_t range, uint16_t bucket, struct bytes key);
     /* The open transaction removes a key of clients that has expired. May be NULL. */
     void (*expired)(void *ctx, uint16_t bucket, struct bytes key);
+    /* Updates the search indexes for the marks of a transaction that is about to commit (cluster/node/marks.h). After
+     * false, the node drops those updates and flags the indexes as stale. May be NULL. */
+    bool (*marked)(void *ctx);
     /* Another member has said something with node_tell(). May be NULL, like the three below. */
     void (*told)(void *ctx, uint16_t from, struct bytes message);
     /* Before the end of each turn: what is written now still goes with it. */

@@ -185,12 +185,23 @@ struct node_txn {
     uint32_t ids; /* of large values, that all transactions have made */
     ticket_t renewed_from; /* transactions from this one on have renewed values of so many bytes */
     size_t renewed_bytes;
+    /* for txn_marks.c: */
+    ARRAY(uint8_t) marks;
+    size_t marks_taken, last_mark; /* offsets; the second may be SIZE_MAX */
+    bool has_written_catalog;
     /* for txn_compact.c: */
     size_t clears; /* counts them, also those that were dropped */
     ARRAY(struct node_gc_task) gc_tasks;
     size_t pages, pages_before_task; /* that it has put; and of those, before its newest GC task */
     size_t needless_deletes; /* of clients' keys */
     bool deletes_own_page; /* or its own GC task */
+};
+
+/* txn_marks.c: which buckets have a catalog of search indexes */
+struct node_indexed {
+    uint64_t catalog_writes;
+    uint64_t epoch; /* the node_catalog_epoch() in which the sets are valid */
+    struct bucket_set known, buckets;
 };
 
 /* use_record.c: what an effect of the open transaction adds to a bucket that is counted */
@@ -429,6 +440,7 @@ struct node {
 
     uint64_t least_memory; /* of the other members' machines; 0: not known */
     struct node_txn txn;
+    struct node_indexed indexed;
     struct node_stalls stalls;
     struct node_keepalive keepalive;
     struct node_expiry expiry;

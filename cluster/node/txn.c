@@ -30,6 +30,7 @@ void node_txn_begin(struct node *node)
     node->txn.gc_tasks.count = node->txn.pages = node->txn.pages_before_task = 0;
     node->txn.deletes_own_page = false;
     node->txn.has_bases = false;
+    node->txn.has_written_catalog = false;
     node->txn.shares = false;
     node->txn.author = 0;
     node->txn.copy = NULL;
@@ -96,9 +97,13 @@ void txn_scratch_reset(struct node *node)
     if (node->txn.scratch != NULL) node->txn.scratch->used = 0;
     node->txn.lacks_disk = false;
     node->txn.overdraft = 0;
+    node->txn.marks.count = node->txn.marks_taken = 0;
+    node->txn.last_mark = SIZE_MAX;
     if (node->txn.effects.capacity <= EFFECTS_KEPT) return;
     free(node->txn.effects.at);
     memset(&node->txn.effects, 0, sizeof node->txn.effects);
+    free(node->txn.marks.at);
+    memset(&node->txn.marks, 0, sizeof node->txn.marks);
 }
 
 void txn_deinit(struct node *node)
@@ -108,6 +113,7 @@ void txn_deinit(struct node *node)
     free(node->txn.touched);
     free(node->txn.effects.at);
     free(node->txn.gc_tasks.at);
+    free(node->txn.marks.at);
     free(node->use.notes.at);
 }
 
@@ -199,6 +205,8 @@ struct node_savepoint node_txn_savepoint(const struct node *node)
         .number = txn->number,
         .scratch = txn->scratch,
         .scratch_used = txn->scratch == NULL ? 0 : txn->scratch->used,
+        .marks = txn->marks.count,
+        .marks_taken = txn->marks_taken,
         .touched = txn->touched_count,
         .buckets = node->buckets.count};
 }
@@ -234,4 +242,7 @@ void node_txn_rollback(struct node *node, const struct node_savepoint *savepoint
     txn_drop_effects(node, savepoint);
     use_undo(node, savepoint->effects);
     node->txn.touched_count = savepoint->touched;
+    node->txn.marks.count = savepoint->marks;
+    node->txn.marks_taken = savepoint->marks_taken;
+    node->txn.last_mark = SIZE_MAX;
 }

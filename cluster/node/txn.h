@@ -94,7 +94,7 @@ struct node_savepoint {
     size_t effects, bytes, superseded_bytes, entry_bytes;
     size_t compacted, clears; /* superseded_bytes and clears at its last node_txn_compact() */
     const void *scratch;
-    size_t scratch_used;
+    size_t scratch_used, marks, marks_taken;
     uint32_t touched, buckets, number;
 };
 struct node_savepoint node_txn_savepoint(const struct node *node);

@@ -1,4 +1,5 @@
 #include "base/progress.h"
+#include "cluster/node/marks.h"
 #include "cluster/node/txn_internal.h"
 #include "cluster/node/use_record.h"
 
@@ -219,6 +220,10 @@ static ticket_t tell_end(struct node *node, bool committed, ticket_t ticket)
 ticket_t node_txn_commit(struct node *node)
 {
     ASSERT(node->host.drafting && node->txn.overdraft == 0);
+    if (node_txn_has_marks(node) && !txn_settle_marks(node)) {
+        node_txn_abort(node);
+        return 0;
+    }
     if (node->txn.keeps_last) txn_compact_all(node);
     if (node->txn.copy != NULL) txn_add_copies(node);
     node->host.drafting = false;

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "base/progress.h"
+#include "cluster/node/marks.h"
 #include "cluster/node/txn_internal.h"
 #include "cluster/node/use_record.h"
 
@@ -164,6 +165,7 @@ void node_txn_compact(struct node *node, struct node_savepoint *savepoint)
     enum { SUPERSEDED_SHARE = 2, CLEARED_SHARE = 16 };
     const struct node_txn *txn = &node->txn;
     ASSERT(txn->keeps_last && txn->superseded_bytes >= savepoint->compacted);
+    if (!node_txn_has_marks(node)) node->txn.marks.count = node->txn.marks_taken = savepoint->marks;
     size_t garbage = txn->superseded_bytes - savepoint->compacted;
     bool is_due = garbage > txn->bytes / SUPERSEDED_SHARE && garbage >= node->config.entry_bytes;
     if (!is_due && savepoint->clears == txn->clears) return;

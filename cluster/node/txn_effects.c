@@ -2,6 +2,7 @@
 #include "cluster/node/prefetch.h"
 #include "cluster/node/txn_internal.h"
 #include "cluster/node/use_record.h"
+#include "storage/index_id.h"
 
 /* Puts, deletes and clears, with the effects on hidden records that each of them implies. */
 
@@ -13,7 +14,7 @@ uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_s
     if (effect->bucket >= NODE_BUCKETS_NUMBERED &&
         !numbers_enter(node, effect->range, effect->bucket))
         return NULL;
-    if (!together_admits(node, effect)) return NULL;
+    if (!together_admits(node, effect) || !txn_mark(node, effect)) return NULL;
     /* the pages of newer types are swept like those of a hash, and older releases restore only that chore */
     if ((effect->flags & VALUE_LARGE) != 0 &&
         (effect->flags == PAGED_STRING || value_type_row(effect->flags)->module != NULL) &&
@@ -182,6 +183,11 @@ uint8_t *node_put_as(
     }
     if (is_new && value_type_row(value->flags)->level > level && bucket < NODE_BUCKETS_MAX)
         level = value_type_row(value->flags)->level;
+    if (bucket >= NODE_BUCKETS_MAX && is_index_record(key) &&
+        stored_decode(bucket).kind == NODE_PART_BUCKETS) {
+        is_new = true;
+        level = LEVEL_SEARCH;
+    }
     if (is_new && !level_note_use(node, range, purges ? LEVEL_BULK : level)) return NULL;
     return replace(node, &effect, value->bytes);
 }

@@ -33,6 +33,12 @@ void txn_drop_effects(struct node *node, const struct node_savepoint *savepoint)
 /* Like txn_append(), with the checks and records that a bucket needs. */
 uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size);
 
+/* txn_marks.c */
+/* Call for each effect. False: no memory. */
+bool txn_mark(struct node *node, const struct effect *effect);
+/* Call before the commit, if marks are left. False: the transaction must be aborted. */
+bool txn_settle_marks(struct node *node);
+
 /* txn_patch.c */
 /* Gives the pending view the put that a renewal stands for: it has a size, but the committed state has its bytes. */
 void txn_show_renewal(struct pending_entry *entry);

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/progress.h"
 #include "cluster/node/level.h"
+#include "cluster/node/marks.h"
 #include "cluster/node/whole_values.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/crossings.h"
@@ -300,14 +301,18 @@ bool call_set_expiry(
         value.expires_ms = expires_ms;
         if (!admit_value(call, value.bytes.size)) return false;
         announce_put(call, key, &value);
-        if (node_renew(call->node, range, call->bucket, key, &value)) return true;
-        call_refuse_no_room(call, ERR_TOO_LARGE);
-        return false;
+        if (!node_renew(call->node, range, call->bucket, key, &value)) {
+            call_refuse_no_room(call, ERR_TOO_LARGE);
+            return false;
+        }
+    } else {
+        if (!call_add_bytes(call, key, &value)) return false;
+        const struct value whole = value;
+        value.expires_ms = expires_ms;
+        if (!call_rewrite(call, key, &value, &whole)) return false;
     }
-    if (!call_add_bytes(call, key, &value)) return false;
-    const struct value whole = value;
-    value.expires_ms = expires_ms;
-    return call_rewrite(call, key, &value, &whole);
+    node_txn_mark_only_expiry(call->node, key);
+    return true;
 }
 
 bool call_delete_in_range(struct call *call, struct bytes key)

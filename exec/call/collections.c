@@ -48,6 +48,11 @@ static struct work_limits limits_of(struct call *call, bool may_build)
         .ctx = call};
 }
 
+struct work_limits call_work_limits(struct call *call)
+{
+    return limits_of(call, false);
+}
+
 static void set_limits(struct call *call)
 {
     struct work_limits limits =
@@ -380,7 +385,7 @@ bool call_may_stay_open(const struct call *call, const struct command *next)
         !node_is_watched(call->node, opened->parts.range, call->bucket, opened->parts.key);
 }
 
-static void refuse(struct call *call, enum err err)
+void call_refuse_work(struct call *call, enum err err)
 {
     if (err == ERR_FULL) {
         call->client->limit = LIMIT_CLIENT_MEMORY;
@@ -520,7 +525,7 @@ void call_close_collections(struct call *call, size_t before)
     enum err err = work_error(all->work);
     if (err != OK) answer_back(&call->answer, before);
     bool builds = all->may_build && needs_build(call) && begin_own_build(call);
-    if (err != OK && !builds) refuse(call, err);
+    if (err != OK && !builds) call_refuse_work(call, err);
     /* half a command must not stay in a transaction that goes on */
     if (call->answer.error != ANSWER_SOUND && command_has(call->command, COMMAND_WRITE) &&
         node_txn_effects(call->node) != call->effects_before)

@@ -38,6 +38,9 @@ void call_notify_changed(
     struct call *call, const struct collection *collection, uint32_t class, const char *event);
 /* Returns the call's work context, from which the command can take memory and steps. */
 struct work *call_work(struct call *call);
+/* For a work context that a command makes itself: its limits, and the reply to its error. */
+struct work_limits call_work_limits(struct call *call);
+void call_refuse_work(struct call *call, enum err err);
 
 /* Checks that there is space for `written` bytes of pages. The dispatcher has checked only for the arguments. */
 bool call_has_room(struct call *call, size_t written);

@@ -58,6 +58,7 @@ enum command_kind {
     KIND_HEADER, /* reads its keys with call_get_header() */
     KIND_SCAN, /* takes a cursor: after its key, if it has one */
     KIND_SORT, /* may read keys that it derives from patterns */
+    KIND_INDEX, /* its "key" names a search index; it checks the permissions for keys itself */
     KIND_STREAM_READ, /* reads streams, and at most notes which entries are pending */
     KIND_FENCE, /* a wrapper whose first argument is an epoch of ownership */
     KIND_JOB_RUN, /* runs its job at once, and allows it to write */
@@ -118,11 +119,15 @@ struct command {
     /* ACL rules cannot name a COMMAND_VERSIONED: it is allowed if this command is. */
     const char *permitted_as;
     const char *read_only_form; /* the row for READONLY clients when nothing is written */
+    /* With this lower-case option a COMMAND_READ writes. command_lookup() then returns `writing_form`. */
+    const char *writes_with;
     const struct command_hooks *hooks; /* what its module does before the command runs */
 
     /* Set by command_table_add(): */
     uint32_t only_key; /* the position of the key, if the command always has exactly one; else 0 */
     uint32_t subcommands; /* how many it has */
+    const struct command *writing_form; /* a copy of the row, with COMMAND_WRITE; or NULL */
+    uint16_t place; /* command_place() */
     uint8_t name_size;
     bool top_level; /* it is no subcommand */
 };
@@ -179,7 +184,8 @@ static inline bool command_miscounts_keys(
 static inline bool command_needs_user(const struct command *command)
 {
     return command_has(command, COMMAND_SCRIPT | COMMAND_WRAPS | COMMAND_JOB | COMMAND_NAMES) ||
-        command->specs[0].target == SPEC_VISIBLE_KEYS || command->kind == KIND_SORT;
+        command->specs[0].target == SPEC_VISIBLE_KEYS || command->kind == KIND_SORT ||
+        command->kind == KIND_INDEX;
 }
 /* Returns whether the command does nothing but read the keys that it names or derives, so that any replica can run
  * it. */

@@ -48,6 +48,7 @@ union host_scratch {
     struct {
         size_t items; /* for progress_count(): keys that were read, and elements of replies */
         void *spare_work; /* memory for the next work on collections */
+        void *spare_search[2]; /* the same for search_begin() */
         struct prng random; /* op_random()'s */
         uint64_t due_ns; /* in a read phase: when the running command gives up */
     };

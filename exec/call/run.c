@@ -2,6 +2,7 @@
 #include "base/units.h"
 #include "cluster/node/keepalive.h"
 #include "cluster/node/level.h"
+#include "cluster/node/marks.h"
 #include "cluster/node/past.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/busy.h"
@@ -226,6 +227,7 @@ static inline void run_body(struct call *call)
         run_function(call);
     }
     if (call->collections != NULL) call_close_collections(call, before);
+    if (node_txn_has_marks(call->node)) exec_hooks.index_command(call, before);
     if (tentative_read.is_running) end_tentative(call, before);
     value_arena_release(values, mark); /* or a script would hold all that it has read */
 }

@@ -20,6 +20,7 @@ enum { SLOTS = 2048, CATEGORIES_SIZE = 80 };
 struct command_index {
     struct command commands[COMMANDS_MAX];
     char categories[COMMANDS_MAX][CATEGORIES_SIZE]; /* of the rows that state none */
+    struct command writing_form; /* only one command has one */
     uint32_t count;
     uint16_t slots[SLOTS]; /* position in commands + 1 */
 };
@@ -42,7 +43,7 @@ static const char *category_of_group(const char *group)
     static const char *const categories[][2] = {{"string", "@string "}, {"bitmap", "@bitmap "},
         {"hash", "@hash "}, {"list", "@list "}, {"set", "@set "}, {"sorted-set", "@sortedset "},
         {"stream", "@stream "}, {"geo", "@geo "}, {"hyperloglog", "@hyperloglog "},
-        {"pubsub", "@pubsub "}, REGISTRY_VALUE_TYPES(REGISTRY_NOTHING, MODULE_CATEGORY)};
+        {"pubsub", "@pubsub "}, {"search", "@search "}, REGISTRY_VALUE_TYPES(REGISTRY_NOTHING, MODULE_CATEGORY)};
     for (size_t i = 0; i < sizeof categories / sizeof *categories; i++) {
         if (strcmp(group, categories[i][0]) == 0) return categories[i][1];
     }
@@ -94,6 +95,7 @@ void command_table_add(const struct command *family, const char *group)
         ASSERT(command_has(family, COMMAND_VERSIONED) == (family->permitted_as != NULL));
         struct command *command = &command_index.commands[command_index.count];
         *command = *family;
+        command->place = (uint16_t)command_index.count;
         command->name_size = (uint8_t)size;
         command->top_level = strchr(family->name, '|') == NULL;
         if (command->group == NULL) command->group = group;
@@ -107,6 +109,12 @@ void command_table_add(const struct command *family, const char *group)
         if (command->categories == NULL) {
             derive_categories(command, command_index.categories[command_index.count]);
             command->categories = command_index.categories[command_index.count];
+        }
+        if (command->writes_with != NULL) {
+            ASSERT(command_index.writing_form.name == NULL);
+            command_index.writing_form = *command;
+            command_index.writing_form.flags ^= COMMAND_READ | COMMAND_WRITE;
+            command->writing_form = &command_index.writing_form;
         }
         uint32_t slot = slot_of(bytes_of(family->name, size));
         while (command_index.slots[slot] != 0)
@@ -123,8 +131,8 @@ const struct command *command_table(uint32_t *count_out)
 
 uint32_t command_place(const struct command *command)
 {
-    ASSERT(command >= command_index.commands && command < command_index.commands + COMMANDS_MAX);
-    return (uint32_t)(command - command_index.commands);
+    ASSERT(command->name_size > 0); /* a row of the table, not of its family */
+    return command->place;
 }
 
 static bool has_name(const struct command *command, struct bytes name)
@@ -239,7 +247,9 @@ const struct command *command_lookup(
         return NULL;
     }
     *why_out = LOOKUP_FOUND;
-    return command;
+    bool writes = command->writing_form != NULL &&
+        arguments_have(argc, argv, (uint32_t)-command->arity, command->writes_with);
+    return writes ? command->writing_form : command;
 }
 
 const struct command *command_resolve(

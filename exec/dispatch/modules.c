@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "exec/call/busy.h"
+#include "exec/call/hooks.h"
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/op.h"
@@ -140,6 +141,12 @@ static void on_expired(void *ctx, uint16_t bucket, struct bytes key)
     }
 }
 
+static bool on_marked(void *ctx)
+{
+    struct op_host *host = ctx;
+    return host->node != NULL && exec_hooks.index_before_commit(host);
+}
+
 static void on_told(void *ctx, uint16_t from, struct bytes message)
 {
     struct op_host *host = ctx;
@@ -245,6 +252,7 @@ void op_configure_node(struct op_host *host, struct node_config *config)
     config->ctx = host;
     config->due = on_due;
     config->expired = on_expired;
+    config->marked = on_marked;
     config->told = on_told;
     config->ending = on_ending;
     config->settled = on_settled;
@@ -263,7 +271,9 @@ void op_close(struct op_host *host)
     read_phases_close(host);
     for (size_t i = 0; i < sizeof host->scratch / sizeof *host->scratch; i++) {
         free(host->scratch[i].spare_work);
-        host->scratch[i].spare_work = NULL;
+        free(host->scratch[i].spare_search[0]);
+        free(host->scratch[i].spare_search[1]);
+        host->scratch[i] = (union host_scratch){0};
     }
     free(host->once_tags);
     host->once_tags = NULL;

@@ -1,5 +1,6 @@
 #include "exec/dispatch/series.h"
 
+#include "cluster/node/marks.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"
@@ -108,6 +109,7 @@ static bool run_all(struct call call, struct series *series)
     call.command = writer;
     if (failed) call.answer.error = ANSWER_FAILED; /* so nothing is stored */
     call_close_collections(&call, 0);
+    if (node_txn_has_marks(call.node)) exec_hooks.index_command(&call, 0);
     bool stored = call.answer.error == ANSWER_SOUND && !call.abort && !series->replies.failed;
     series->count = stored || failed ? done : 0;
     return stored;

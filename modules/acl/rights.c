@@ -105,7 +105,8 @@ static bool has_target(const struct permission_check *check, const struct key_sp
     case SPEC_NONE:
         return true;
     case SPEC_KEY: /* covers the further specs as well */
-        return has_bucket_of_command(check) && has_keys(check);
+        return has_bucket_of_command(check) &&
+            (check->attempt.command->kind == KIND_INDEX || has_keys(check));
     case SPEC_UNROUTED_KEY:
         return has_bucket_of_command(check) && has_key(check, spec->first, spec->access);
     case SPEC_ALL_KEYS:

@@ -46,6 +46,16 @@ static bool has_all_keys(const struct sight *sight, enum acl_access access)
     return false;
 }
 
+bool sight_has_prefix(const struct sight *sight, struct bytes prefix, enum acl_access access)
+{
+    const struct acl_selector *selector;
+    if (client_may_all(sight->client)) return true;
+    for (size_t next = 0; (selector = next_selector(sight, &next)) != NULL;) {
+        if (acl_may_use_prefix(selector, prefix, access)) return true;
+    }
+    return false;
+}
+
 bool sight_has_all_keys(const struct sight *sight)
 {
     return has_all_keys(sight, ACL_READ);

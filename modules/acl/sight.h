@@ -20,6 +20,8 @@ bool selector_has_bucket(const struct acl_selector *selector, struct bytes bucke
 bool sight_is_open(const struct sight *sight);
 bool sight_has_key(const struct sight *sight, struct bytes key);
 bool sight_has_all_keys(const struct sight *sight);
+/* Returns whether one selector allows this access to all keys with the prefix. */
+bool sight_has_prefix(const struct sight *sight, struct bytes prefix, enum acl_access access);
 /* False: no key after this one is visible. Otherwise no visible one is before *start_out, which is borrowed. */
 bool sight_resumes(const struct sight *sight, struct bytes key, struct bytes *start_out);
 

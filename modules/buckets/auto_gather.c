@@ -239,7 +239,7 @@ static struct plan gather(struct call *call, const struct bucket_set *buckets, s
 struct plan auto_gather(struct call *call, const struct bucket_set *buckets, struct plan refusal)
 {
     struct gatherer **gatherer = gatherer_of(call->host);
-    if (node_alone(call->node)) {
+    if (node_alone(call->node) && call->command->kind != KIND_INDEX) {
         const struct bucket_set *marked = node_marked_buckets(call->node);
         if (call->client->direct || bucket_set_has_all(marked, buckets)) return plan_of(PLAN_PASS);
         for (uint16_t id = 0; id < node_bucket_count(call->node); id++) {
@@ -248,7 +248,7 @@ struct plan auto_gather(struct call *call, const struct bucket_set *buckets, str
         }
         return plan_of(PLAN_PASS);
     }
-    if (node_is_soon_alone(call->node)) return plan_wait(RETRY_METADATA);
+    if (!node_alone(call->node) && node_is_soon_alone(call->node)) return plan_wait(RETRY_METADATA);
     if (!node_knows_level(call->node)) return plan_await_level(call);
     if (call->client->direct || node_level(call->node) < LEVEL_REGROUP) return refusal;
     if (*gatherer == NULL) *gatherer = calloc(1, sizeof **gatherer);

@@ -13,8 +13,10 @@ struct search_call {
     struct search search;
     struct bucket_store store;
     struct catalog catalog; /* empty in a bucket that is not gathered */
+    size_t reply_at;
     uint64_t deadline_ns; /* of TIMEOUT; 0: none */
-    bool has_timed_out;
+    bool has_timed_out, is_killed;
+    bool has_replied; /* the search has ended, and the call has its error or its retry */
 };
 
 void search_call_run(struct call *call, void (*run)(struct search_call *running));
@@ -32,6 +34,10 @@ bool search_call_demand(
     struct search_call *running, const struct name_list *prefixes, enum key_access access);
 /* Finds and opens an index that is complete. NULL: the search has ended, and perhaps the command runs again later. */
 struct index *search_call_open(struct search_call *running, struct bytes name);
+/* The same for an index that the command has found, and does not query. */
+struct index *search_call_complete(struct search_call *running, struct catalog_entry *entry);
+/* Ends the search and takes its reply back. True: the caller replies with an error. False: it had ended already. */
+bool search_call_end(struct search_call *running);
 /* Ends the search, so that the command runs again when the upkeep of its bucket has made progress. */
 void search_call_wait(struct search_call *running);
 /* Starts the clock of TIMEOUT, and parses the query. */
@@ -42,6 +48,9 @@ bool search_call_overflows(struct search_call *running);
 
 /* ---- replies ---- */
 
+void answer_number(struct answer *answer, double number);
+/* Writes a status, as Redis does for names, unless the name cannot be one. */
+void answer_name(struct answer *answer, struct bytes name);
 void answer_cell(struct answer *answer, const struct cell *cell);
 /* The frame around the results of FT.SEARCH and FT.AGGREGATE in RESP 3. The array of results goes between the two. */
 void answer_results_begin(struct answer *answer);
@@ -49,9 +58,17 @@ void answer_results_end(struct answer *answer, uint64_t total);
 
 /* ---- the commands ---- */
 
+enum { DROP_KEEPS_DOCUMENTS, DROP_DELETES_DOCUMENTS }; /* the variants of run_drop_index() */
+enum { ALIAS_ADD, ALIAS_UPDATE, ALIAS_DELETE }; /* of run_alias() */
+
+void run_create_index(struct call *call);
+void run_alter_index(struct call *call);
+void run_drop_index(struct call *call);
+void run_alias(struct call *call);
+void run_list_indexes(struct call *call);
 void run_search(struct call *call);
 void run_tagvals(struct call *call);
-void run_info(struct call *call);
+void run_info_index(struct call *call);
 /* Also serves the row that FT.AGGREGATE has with WITHCURSOR, which may write. */
 void run_aggregate(struct call *call);
 void run_cursor_read(struct call *call);

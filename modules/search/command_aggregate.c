@@ -150,6 +150,7 @@ static void aggregate(struct search_call *running)
     if (reply.later.size > 0) {
         /* JavaScript and Lua read the id as a double. */
         cursor.id = 1 + op_random(call->host, UINT64_C(1) << 52);
+        records_drop_overlay(search);
         cursor_create(search, &cursor, &reply.later);
     }
     if (pipeline.has_cursor) answer_cursor(running, &cursor);

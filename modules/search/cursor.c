@@ -30,7 +30,7 @@ struct cursor_list {
 static struct cursor_list list_load(struct search *search)
 {
     struct cursor_list list = {};
-    if (!record_get(search, list_key, &list.stored)) return list;
+    if (!record_read(search, list_key, &list.stored)) return list;
     size_t count = list.stored.bytes.size / sizeof(struct cursor);
     if (!search_expect(search, count > 0 && list.stored.bytes.size % sizeof(struct cursor) == 0) ||
         !WORK_ROOM(search->scratch, &list.cursors, count + 1))

@@ -2,7 +2,7 @@
 #define MODULES_SEARCH_STORE_H
 
 #include "exec/call/call.h"
-#include "modules/search/core/search.h"
+#include "modules/search/core/index.h"
 
 /* A gathered bucket of the node as a struct search_store. Writes go to the open transaction. */
 
@@ -20,8 +20,12 @@ struct bucket_store {
 
 /* The range is 0 if the bucket is not gathered. Such a store is empty, and must not be written. */
 struct bucket_store bucket_store_of(struct op_host *host, enum node_view view, uint16_t bucket);
-/* As search_begin(), with the thread's spare memory and the node's limits. goes_on() may be NULL. */
+/* As search_begin(), with the thread's spare memory. */
 bool bucket_search_begin(
-    struct search *search, struct bucket_store *store, bool (*goes_on)(void *ctx), void *ctx);
+    struct search *search, struct bucket_store *store, const struct work_limits *limits);
+/* Returns whether the bucket's indexes have missed a write, so that they must be rebuilt. */
+bool bucket_is_stale(struct search *search);
+/* Deletes up to `most` documents of the index, as DEL would. */
+void bucket_delete_documents(struct index *index, uint64_t most);
 
 #endif

@@ -13,6 +13,7 @@
 #include "modules/pubsub/messages.h"
 #include "modules/quota/quota.h"
 #include "modules/quota/syntax.h"
+#include "modules/search/search.h"
 #include "server/core/tls.h"
 #include "server/observe/activity.h"
 #include "server/observe/report_internal.h"
@@ -301,14 +302,27 @@ static void info_latencystats(
     }
 }
 
+static void module_field(struct buffer *out, const char *name, int version)
+{
+    FIELD("module", "name=%s,ver=%d,api=1,filters=0,usedby=[],using=[],options=[]", name, version);
+}
+
 static void info_modules(struct buffer *out, struct server *server, const struct sample *sample)
 {
     (void)server, (void)sample;
     for (uint8_t type = 0; type < (uint8_t)TYPE_COUNT; type++) {
         if (value_type_row(type)->module == NULL) continue;
-        FIELD("module", "name=%s,ver=%d,api=1,filters=0,usedby=[],using=[],options=[]",
-            value_type_row(type)->module, (int)MODULE_VERSION);
+        module_field(out, value_type_row(type)->module, MODULE_VERSION);
     }
+    module_field(out, "search", SEARCH_MODULE_VERSION);
+}
+
+static void info_search(struct buffer *out, struct server *server, const struct sample *sample)
+{
+    enum { PART = 100 };
+    const int version = SEARCH_MODULE_VERSION;
+    (void)server, (void)sample;
+    FIELD("search_version", "%d.%d.%d", version / PART / PART, version / PART % PART, version % PART);
 }
 
 static void info_cluster(struct buffer *out, struct server *server, const struct sample *sample)
@@ -420,6 +434,7 @@ static const struct info_section {
     {"Keyspace", false, info_keyspace},
     {"Log", false, info_log},
     {"Engine", false, info_engine},
+    {"Search", true, info_search},
 };
 
 enum { INFO_ALL = (1 << COUNT_OF(info_sections)) - 1 };

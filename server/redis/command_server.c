@@ -1,5 +1,6 @@
 #define _GNU_SOURCE
 #include "cluster/node/level.h"
+#include "modules/search/search.h"
 #include "server/core/tls.h"
 #include "server/redis/command.h"
 #include "server/redis/config_tls.h"
@@ -637,21 +638,27 @@ static void run_lolwut(struct call *call)
     reply_verbatim_and_free(call, &text);
 }
 
+static void reply_module(struct call *call, const char *name, int version)
+{
+    answer_map(&call->answer, 4);
+    reply_text_field(call, "name", name);
+    reply_integer_field(call, "ver", version);
+    reply_text_field(call, "path", "");
+    answer_text(&call->answer, "args");
+    answer_array(&call->answer, 0);
+}
+
 static void run_module_list(struct call *call)
 {
     size_t array = answer_array_begin(&call->answer);
     uint64_t count = 0;
     for (uint8_t type = 0; type < (uint8_t)TYPE_COUNT; type++) {
         if (value_type_row(type)->module == NULL) continue;
-        answer_map(&call->answer, 4);
-        reply_text_field(call, "name", value_type_row(type)->module);
-        reply_integer_field(call, "ver", MODULE_VERSION);
-        reply_text_field(call, "path", "");
-        answer_text(&call->answer, "args");
-        answer_array(&call->answer, 0);
+        reply_module(call, value_type_row(type)->module, MODULE_VERSION);
         count++;
     }
-    answer_array_end(&call->answer, array, count);
+    reply_module(call, "search", SEARCH_MODULE_VERSION);
+    answer_array_end(&call->answer, array, count + 1);
 }
 
 static void run_debug(struct call *call)

@@ -26,7 +26,7 @@ enum {
     ACL_LIST_MAX = 1024, /* in a selector: patterns of one kind; rules about commands */
     ACL_DIGEST_SIZE = 32,
     ACL_ERROR_SIZE = 384,
-    ACL_CATEGORIES = 21 REGISTRY_VALUE_TYPES(REGISTRY_NOTHING, ACL_ONE_MORE),
+    ACL_CATEGORIES = 22 REGISTRY_VALUE_TYPES(REGISTRY_NOTHING, ACL_ONE_MORE),
 };
 
 /* The commands that rules can name. A command is identified by its index (*place*) here. */
@@ -128,6 +128,9 @@ bool acl_password_fits(const struct acl_user *user, struct bytes password);
 /* `first` is the argument after the command's name, for rules such as +select|0; NULL: there is none. */
 bool acl_may_run(const struct acl_selector *selector, uint32_t place, const struct bytes *first);
 bool acl_may_use_key(const struct acl_selector *selector, struct bytes key, enum acl_access access);
+/* Returns whether one pattern allows all keys with the prefix. */
+bool acl_may_use_prefix(
+    const struct acl_selector *selector, struct bytes prefix, enum acl_access access);
 /* Checks both command and key, without rules about first arguments. It tries the pattern at *hint first, which may be
  * any number, and sets *hint to the pattern that matches. */
 bool acl_may_run_on_key(const struct acl_selector *selector, uint32_t place, struct bytes key,

@@ -170,6 +170,13 @@ static bool covers(const struct acl_patterns *patterns, const struct acl_pattern
     return false;
 }
 
+bool acl_may_use_prefix(
+    const struct acl_selector *selector, struct bytes prefix, enum acl_access access)
+{
+    struct acl_pattern all = acl_pattern_of(bytes_of_text("*"), access);
+    return covers(&selector->keys, &all, prefix, access, 0);
+}
+
 static bool covers_buckets(const struct acl_selector *selector, const struct acl_selector *other)
 {
     if (acl_has_all_buckets(selector)) return true;

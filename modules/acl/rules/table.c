@@ -7,7 +7,7 @@
 
 static const char *const names[ACL_CATEGORIES] = {"keyspace", "read", "write", "set", "sortedset",
     "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream", "pubsub", "admin", "fast",
-    "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
+    "slow", "blocking", "dangerous", "connection", "transaction", "scripting", "search",
     REGISTRY_VALUE_TYPES(REGISTRY_NOTHING, MODULE_CATEGORY)};
 
 const char *acl_category_name(uint32_t category)
@@ -75,6 +75,7 @@ static bool is_of_module(const struct acl_table *table, struct bytes name)
     struct bytes command, module;
     (void)text_cut(&name, '|', &command);
     if (!text_cut(&command, '.', &module) || module.size == 0) return false;
+    if (bytes_is_word(module, "ft")) return true; /* Duramen lacks some commands of search */
     for (uint32_t place = 0; place < table->count; place++) {
         const char *own = table->at[place].name;
         if (bytes_equal_nocase(module, bytes_of(own, strcspn(own, ".")))) return false;

@@ -1,6 +1,6 @@
 #include "modules/search/core/entries.h"
 
-struct bytes entry_new(struct work *work, uint16_t code, struct bytes value, bool terminates)
+struct bytes entry_begin(struct work *work, uint16_t code, struct bytes value, bool terminates)
 {
     uint8_t *at = work_take(work, CODE_SIZE + value.size + 1);
     if (at == NULL) return bytes_of("\0", CODE_SIZE);
@@ -13,7 +13,7 @@ struct bytes entry_of_number(struct work *work, uint16_t code, uint64_t number)
 {
     uint8_t value[sizeof number];
     store_u64_be(value, number);
-    return entry_new(work, code, bytes_of(value, sizeof value), false);
+    return entry_begin(work, code, bytes_of(value, sizeof value), false);
 }
 
 struct bytes entry_key(struct work *work, struct bytes entry, uint64_t number)

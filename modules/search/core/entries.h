@@ -40,7 +40,7 @@ static inline double real_of_sortable(uint64_t sortable)
 }
 
 /* Returns an entry in the work's memory. For a tag, `terminates` adds the zero byte. */
-struct bytes entry_new(struct work *work, uint16_t code, struct bytes value, bool terminates);
+struct bytes entry_begin(struct work *work, uint16_t code, struct bytes value, bool terminates);
 struct bytes entry_of_number(struct work *work, uint16_t code, uint64_t number);
 /* Returns the key of an entry in the tree of values. */
 struct bytes entry_key(struct work *work, struct bytes entry, uint64_t number);

@@ -56,7 +56,7 @@ static bool add_tag(struct reading *reading, struct bytes tag)
     const struct field *field = reading->field;
     if (tag.size == 0 && (field->flags & FIELD_INDEXEMPTY) == 0) return true;
     if ((field->flags & FIELD_CASESENSITIVE) == 0) tag = text_lower(reading->work, tag);
-    return add_entry(reading, entry_new(reading->work, code_of_values(field), tag, true));
+    return add_entry(reading, entry_begin(reading->work, code_of_values(field), tag, true));
 }
 
 static bool add_content(struct reading *reading, struct bytes bytes)
@@ -194,7 +194,7 @@ static bool read_field(struct reading *reading, struct document *document)
         }
     }
     return is_there || (field->flags & FIELD_INDEXMISSING) == 0 ||
-        add_entry(reading, entry_new(reading->work, code_of_missing(field), bytes_of("", 0), false));
+        add_entry(reading, entry_begin(reading->work, code_of_missing(field), bytes_of("", 0), false));
 }
 
 /* ---- FILTER ---- */

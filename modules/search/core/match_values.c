@@ -70,7 +70,7 @@ static size_t ranges_of(struct search *search, const struct clause *leaf, struct
     }
     bool is_tag = leaf->kind == CLAUSE_TAG;
     ranges_out[0] = key_range_of_prefix(work,
-        entry_new(work, code, is_tag ? pattern_prefix(&leaf->pattern) : bytes_of("", 0),
+        entry_begin(work, code, is_tag ? pattern_prefix(&leaf->pattern) : bytes_of("", 0),
             is_tag && leaf->pattern.kind == PATTERN_EXACT));
     return 1;
 }
@@ -168,7 +168,7 @@ void values_each_tag(struct index *index, const struct field *field,
     bool (*each)(void *ctx, struct bytes tag), void *ctx)
 {
     struct work *work = index->search->work;
-    struct key_range range = key_range_of_prefix(work, entry_new(work, code_of_values(field), bytes_of("", 0), false));
+    struct key_range range = key_range_of_prefix(work, entry_begin(work, code_of_values(field), bytes_of("", 0), false));
     struct tag_walk walk = {.index = index, .each = each, .ctx = ctx};
     do {
         walk.skips_ahead = false;

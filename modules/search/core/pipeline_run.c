@@ -63,7 +63,7 @@ static void add_json(struct cell_list *list, struct bytes text)
 static void add_json_values(struct cell_list *list, struct hit *hit, struct bytes path)
 {
     struct document json;
-    if (!document_open(hit->index->search, list->work, TYPE_JSON, hit_key(hit), &json)) return;
+    if (!document_load(hit->index->search, list->work, TYPE_JSON, hit_key(hit), &json)) return;
     struct json_matches matches = document_select(&json, path);
     for (size_t i = 0; i < matches.count; i++) {
         struct bytes text = json_text(json.collection, matches.at[i]), item;

@@ -219,7 +219,7 @@ static void collect_by_number(struct collector *collector, const struct field *f
     struct ordered_walk walk = {collector, matches, ENTRIES_PER_RECORD * matches->count};
     if (matches->count > top->most &&
         (double)top->most * (double)index->state.documents / (double)matches->count < (double)walk.entries_left) {
-        struct key_range range = key_range_of_prefix(work, entry_new(work, code_of_values(field), bytes_of("", 0), false));
+        struct key_range range = key_range_of_prefix(work, entry_begin(work, code_of_values(field), bytes_of("", 0), false));
         tree_scan(index->search, &index->state.values, range, top->order == BY_FALLING_KEY, offer_in_order, &walk);
         top->list.total = matches->count;
         if (top_is_full(top)) return;

@@ -1,7 +1,6 @@
 #include "modules/search/core/records.h"
 
 #include "base/check.h"
-#include "storage/index_id.h"
 
 struct bytes record_key_bytes(uint16_t slot, struct record_key key, uint8_t at[PART_KEY_SIZE])
 {
@@ -138,6 +137,11 @@ void records_use_overlay(struct search *search)
     search->overlay->search = search;
     search->overlay->store =
         (struct collection_store){.get = overlay_get, .put = overlay_put, .remove = overlay_remove};
+}
+
+void records_drop_overlay(struct search *search)
+{
+    search->overlay = NULL;
 }
 
 struct collection_store *records_store(struct search *search)

@@ -2,6 +2,7 @@
 #define MODULES_SEARCH_CORE_RECORDS_H
 
 #include "modules/search/core/search.h"
+#include "storage/index_id.h"
 
 /* The records of indexes are stored as the pages of collections are, under reserved ids (storage/index_id.h). So
  * replication, backups, quotas, patches and FLUSHDB need nothing for them. Each id is a *table* of one index, in which
@@ -21,9 +22,8 @@ enum {
     TABLE_SEGMENTS = 1 << 16, /* and all higher ones: the pages of a segment */
 };
 
-/* The records of an index's TABLE_META, and of the bucket's. */
+/* The records of an index's TABLE_META. storage/index_id.h has those of the bucket. */
 enum { META_SCHEMA = 1, META_STATE, META_SEGMENTS, META_EMPTY_WINDOWS, META_FAILURES, META_BACKFILL };
-enum { META_CATALOG = 1, META_STALE, META_CURSORS };
 
 struct record_key {
     uint32_t index, table;
@@ -48,6 +48,8 @@ void records_prefetch(
 
 /* From now on, writes stay in the operation's memory, where only its own reads find them. */
 void records_use_overlay(struct search *search);
+/* Forgets those writes, if there were any. Later ones are stored again. */
+void records_drop_overlay(struct search *search);
 /* Returns the store for the pages of a tree, which respects the overlay. */
 struct collection_store *records_store(struct search *search);
 

@@ -1,0 +1,311 @@
+#include "modules/search/command.h"
+
+#include <math.h>
+
+#include "base/text.h"
+#include "base/units.h"
+#include "cluster/node/keepalive.h"
+#include "cluster/node/marks.h"
+#include "exec/call/busy.h"
+#include "exec/call/collections.h"
+#include "exec/call/part_store.h"
+#include "modules/acl/rights.h"
+#include "modules/search/search.h"
+#include "types/score_text.h"
+
+/* ---- running a command ---- */
+
+static bool goes_on(void *ctx)
+{
+    struct search_call *running = ctx;
+    const struct call *call = running->call;
+    running->has_timed_out = running->deadline_ns != 0 && op_clock_ns(call->host) >= running->deadline_ns;
+    running->is_killed = !call_goes_on(call);
+    return !running->has_timed_out && !running->is_killed;
+}
+
+/* Redis' search has no ERR before most of its errors. */
+static void reply_refusal(struct call *call, char *text)
+{
+    char *rest = strchr(text, ' ');
+    if (rest != NULL) *rest++ = '\0';
+    answer_error_as(&call->answer, text, "%s", rest != NULL ? rest : "");
+}
+
+static void reply_failure(struct search_call *running, enum err err)
+{
+    struct call *call = running->call;
+    if (err == ERR_INVALID) {
+        reply_refusal(call, running->search.error);
+    } else if (running->has_timed_out) {
+        answer_error_as(&call->answer, "Timeout", "limit was reached");
+    } else if (running->is_killed && call->execution != NULL && !in_read_phase() &&
+        node_script_is_interrupted(call->node)) {
+        call_retry(call, RETRY_TIME);
+    } else if (running->is_killed) {
+        reply_error(call, "the search was killed by SCRIPT KILL or a shutdown");
+    } else {
+        call_refuse_work(call, err);
+    }
+}
+
+void search_call_run(struct call *call, void (*run)(struct search_call *running))
+{
+    struct op_host *host = call->host;
+    struct search_call running = {.call = call, .store = bucket_store_of(host, call->view, call->bucket)};
+    struct work_limits limits = call_work_limits(call);
+    size_t before = answer_size(&call->answer);
+    bool may_be_killed = !in_read_phase() && host->busy.script == NULL && !call->in_exec;
+    limits.goes_on = goes_on;
+    limits.ctx = &running;
+    running.store.call = call;
+    running.reply_at = before;
+    if (!bucket_search_begin(&running.search, &running.store, &limits)) {
+        reply_no_memory(call);
+        return;
+    }
+    if (may_be_killed) host->busy.script = call->command;
+    if (catalog_load(&running.search, &running.catalog)) run(&running);
+    if (may_be_killed) host->busy.script = NULL;
+    enum err err = search_error(&running.search);
+    if (err != OK && !running.has_replied) {
+        answer_back(&call->answer, before);
+        reply_failure(&running, err);
+    }
+    /* half a command must not stay in a transaction that goes on */
+    if (err != OK && !in_read_phase() && node_txn_effects(call->node) != call->effects_before)
+        call->abort = true;
+    search_end(&running.search);
+}
+
+bool search_call_end(struct search_call *running)
+{
+    running->has_replied = search_ok(&running->search);
+    if (running->has_replied) answer_back(&running->call->answer, running->reply_at);
+    (void)search_fail(&running->search, ERR_REPLIED);
+    return running->has_replied;
+}
+
+void search_call_wait(struct search_call *running)
+{
+    struct call *call = running->call;
+    if (!search_call_end(running)) return;
+    if (tentative_read_gives_up()) return;
+    search_schedule(call->host, call->bucket, 0);
+    call_retry(call, RETRY_BUILD);
+    if (call->execution != NULL) call->execution->awaits = NODE_AWAITS_BUILD;
+}
+
+bool search_call_overflows(struct search_call *running)
+{
+    if (!call_too_long(running->call, running->reply_at)) return !search_ok(&running->search);
+    running->has_replied = search_ok(&running->search);
+    if (running->has_replied) call_refuse_long(running->call, running->reply_at);
+    return !search_fail(&running->search, ERR_REPLIED);
+}
+
+struct arguments search_call_arguments(struct search_call *running, uint32_t first)
+{
+    const struct call *call = running->call;
+    ASSERT(first <= call->argc);
+    return (struct arguments){&running->search, call->argv + first, call->argc - first};
+}
+
+/* ---- finding an index ---- */
+
+static const struct bytes *forbidden_prefix(
+    const struct search_call *running, const struct name_list *prefixes, enum key_access access)
+{
+    const struct call *call = running->call;
+    if (client_may_all(call->client)) return NULL;
+    struct sight sight = sight_of(call->client, call->command, call->bucket);
+    for (size_t i = 0; i < prefixes->count; i++) {
+        if (!sight_has_prefix(&sight, prefixes->at[i], (enum acl_access)(access & ACCESS_READ_WRITE)))
+            return &prefixes->at[i];
+    }
+    return NULL;
+}
+
+bool search_call_may_use(
+    const struct search_call *running, const struct name_list *prefixes, enum key_access access)
+{
+    return forbidden_prefix(running, prefixes, access) == NULL;
+}
+
+bool search_call_demand(
+    struct search_call *running, const struct name_list *prefixes, enum key_access access)
+{
+    struct call *call = running->call;
+    const struct bytes *prefix = forbidden_prefix(running, prefixes, access);
+    if (prefix == NULL) return true;
+    if (!search_call_end(running) || read_phase_gives_up()) return false;
+    struct answer_failure failure = rights_refuse(call->client,
+        &(struct refusal){.lack = LACKS_KEY,
+            .command = call->command,
+            .object = *prefix,
+            .context = call->in_script ? REFUSED_IN_SCRIPT
+                : call->in_exec        ? REFUSED_IN_MULTI
+                                       : REFUSED_ALONE});
+    return answer_error(&call->answer, failure.error, "%s", failure.text);
+}
+
+struct catalog_entry *search_call_find(
+    struct search_call *running, struct bytes name, const char *absent)
+{
+    struct catalog_entry *entry = catalog_lookup(&running->catalog, name);
+    if (entry != NULL) return search_call_demand(running, &entry->prefixes, ACCESS_READ) ? entry : NULL;
+    if (absent != NULL) (void)search_refuse(&running->search, "%s", absent);
+    (void)search_refuse(&running->search, "%.*s: no such index", SHOWN(name));
+    return NULL;
+}
+
+struct index *search_call_complete(struct search_call *running, struct catalog_entry *entry)
+{
+    struct search *search = &running->search;
+    struct index *index = entry != NULL ? index_open(search, entry) : NULL;
+    if (index == NULL) return NULL;
+    /* the upkeep cannot finish an index that only this transaction has */
+    if (index->state.is_backfilling && node_txn_has_written_catalog(running->call->node)) {
+        index_backfill(index, CALL_STEPS_MAX);
+        index_save(index);
+    }
+    if (index->state.is_backfilling || index_is_outdated(index) || bucket_is_stale(search))
+        search_call_wait(running);
+    return search_ok(search) ? index : NULL;
+}
+
+struct index *search_call_open(struct search_call *running, struct bytes name)
+{
+    struct index *index = search_call_complete(running, search_call_find(running, name, NULL));
+    int64_t expired_ms = 0;
+    if (index != NULL && !index_prepare_query(index, &expired_ms)) search_call_wait(running);
+    if (expired_ms != 0) node_note_expired(running->call->node, running->store.range, expired_ms);
+    return search_ok(&running->search) ? index : NULL;
+}
+
+bool search_call_parse(struct search_call *running, const struct index *index, struct bytes text,
+    const struct query_options *options, struct query *query_out)
+{
+    if (options->timeout_ms != 0)
+        running->deadline_ns = op_clock_ns(running->call->host) + options->timeout_ms * MILLISECOND;
+    return query_parse(&running->search, &index->schema, text, options, query_out);
+}
+
+/* ---- replies ---- */
+
+void answer_number(struct answer *answer, double number)
+{
+    char text[SCORE_TEXT_MAX];
+    answer_real(answer, isnan(number) ? bytes_of_text("nan") : score_text(number, text));
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): cells nest only as deep as a pipeline is long */
+void answer_cell(struct answer *answer, const struct cell *cell)
+{
+    char text[NUMBER_TEXT_MAX];
+    if (cell->kind == CELL_NUMBER) {
+        answer_bytes(answer, number_text(cell->number, text));
+    } else if (cell->kind == CELL_TEXT) {
+        answer_bytes(answer, cell->text);
+    } else if (cell->kind == CELL_ARRAY) {
+        answer_array(answer, cell->count);
+        for (size_t i = 0; i < cell->count; i++)
+            answer_cell(answer, &cell->items[i]);
+    } else {
+        answer_null(answer);
+    }
+}
+
+void answer_results_begin(struct answer *answer)
+{
+    answer_map(answer, 5);
+    answer_status(answer, "attributes");
+    answer_array(answer, 0);
+    answer_status(answer, "format");
+    answer_status(answer, "STRING");
+    answer_status(answer, "results");
+}
+
+void answer_results_end(struct answer *answer, uint64_t total)
+{
+    answer_status(answer, "total_results");
+    answer_integer(answer, (int64_t)total);
+    answer_status(answer, "warning");
+    answer_array(answer, 0);
+}
+
+void answer_name(struct answer *answer, struct bytes name)
+{
+    enum { STATUS_MAX = 512 };
+    char text[STATUS_MAX];
+    bool is_plain = name.size < sizeof text;
+    for (size_t i = 0; i < name.size && is_plain; i++)
+        is_plain = name.at[i] >= ' ';
+    if (is_plain) {
+        text_copy(text, sizeof text, name);
+        answer_status(answer, text);
+    } else {
+        answer_bytes(answer, name);
+    }
+}
+
+/* ---- the table ---- */
+
+/* This node may not have heard yet that the bucket is gathered. */
+static struct plan route_list(struct call *call)
+{
+    return plan_wait_if(!node_alone(call->node) && node_bucket_range(call->node, call->bucket) == 0 &&
+            !exec_hooks.confirm_spread(call),
+        RETRY_METADATA);
+}
+
+static const struct command_hooks list_hooks = {.route = route_list};
+
+#define READS COMMAND_READ | COMMAND_MANY, ONE_KEY(READ)
+#define WRITES COMMAND_WRITE | COMMAND_MANY, ONE_KEY(WRITE)
+#define REMOVES COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(DELETE)
+#define CURSOR_ROW(name, arity, run, syntax, summary)                                              \
+    {name, arity, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEY_AT(2, READ)), run, syntax, "8.0.0",   \
+        "O(N) for N rows", summary, .kind = KIND_INDEX, .categories = "@read @search @slow"}
+#define QUERY_OPTIONS                                                                              \
+    "[VERBATIM] [SLOP slop] [INORDER] [LANGUAGE language] [SCORER scorer] [TIMEOUT milliseconds] " \
+    "[PARAMS count (name value)...] [DIALECT dialect]"
+
+const struct command commands_search[] = {
+    {"ft.create", -5, WRITES, run_create_index,
+        "index [ON (HASH|JSON)] [PREFIX count prefix...] [FILTER expression] [LANGUAGE language] "
+        "[SCORE score] [STOPWORDS count [word...]] [SKIPINITIALSCAN] SCHEMA definition...",
+        "8.0.0", "O(N) for N keys with the prefixes, in the background",
+        "Create an index of hashes or JSON documents", .kind = KIND_INDEX},
+    {"ft.alter", -5, WRITES, run_alter_index, "index [SKIPINITIALSCAN] SCHEMA ADD definition...", "8.0.0",
+        "O(N) for N documents, in the background", "Add fields to an index", .kind = KIND_INDEX},
+    {"ft.dropindex", -2, REMOVES, run_drop_index, "index [DD]", "8.0.0", "O(1), or O(N) for N documents with DD",
+        "Delete an index, and with DD its documents", .kind = KIND_INDEX, .variant = DROP_KEEPS_DOCUMENTS},
+    {"ft.drop", -2, REMOVES, run_drop_index, "index [KEEPDOCS]", "8.0.0", "O(N) for N documents",
+        "Delete an index and its documents", .kind = KIND_INDEX, .variant = DROP_DELETES_DOCUMENTS},
+    {"ft.aliasadd", 3, WRITES, run_alias, "alias index", "8.0.0", "O(1)", "Give an index a further name",
+        .kind = KIND_INDEX, .variant = ALIAS_ADD},
+    {"ft.aliasupdate", 3, WRITES, run_alias, "alias index", "8.0.0", "O(1)",
+        "Add an alias, or move it to another index", .kind = KIND_INDEX, .variant = ALIAS_UPDATE},
+    {"ft.aliasdel", 2, REMOVES, run_alias, "alias", "8.0.0", "O(1)", "Delete an alias", .kind = KIND_INDEX,
+        .variant = ALIAS_DELETE},
+    {"ft._list", 1, COMMAND_READ | COMMAND_KEYSPACE, SPECS(VISIBLE_KEYS), run_list_indexes, "", "8.0.0",
+        "O(N) for N indexes", "List the indexes of the bucket", .hooks = &list_hooks,
+        .categories = "@read @search @slow"},
+    {"ft.info", 2, READS, run_info_index, "index", "8.0.0", "O(1)", "Describe an index", .kind = KIND_INDEX},
+    {"ft.tagvals", 3, READS, run_tagvals, "index field", "8.0.0", "O(N) for N distinct tags",
+        "List the values of a tag field", .kind = KIND_INDEX},
+    {"ft.search", -3, READS, run_search,
+        "index query [NOCONTENT] [WITHSCORES] [WITHSORTKEYS] [INKEYS count key...] [INFIELDS count field...] "
+        "[RETURN count (field [AS name])...] [SORTBY field [ASC|DESC]] [LIMIT offset count] " QUERY_OPTIONS,
+        "8.0.0", "O(N) for N matches", "Find documents", .kind = KIND_INDEX},
+    {"ft.aggregate", -3, READS, run_aggregate,
+        "index query [step...] [WITHCURSOR [COUNT count] [MAXIDLE milliseconds]] " QUERY_OPTIONS, "8.0.0",
+        "O(N) for N matches", "Find documents, and group, compute and sort their fields", .kind = KIND_INDEX,
+        .writes_with = "withcursor"},
+    {CONTAINER_ROW("ft.cursor", "8.0.0", "Read the rows of FT.AGGREGATE in batches")},
+    CURSOR_ROW("ft.cursor|read", -4, run_cursor_read, "index cursor [COUNT count]", "Return the next rows of a cursor"),
+    CURSOR_ROW("ft.cursor|del", 4, run_cursor_delete, "index cursor", "Delete a cursor"),
+    {HELP_ROW("ft.cursor|help", "8.0.0")},
+    {0},
+};
