@@ -55,6 +55,8 @@ def comparable(command: list[str], reply: Any) -> Any:
         return reply
     if command[0] == "FT.INFO":
         return [(name, value) for name, value in zip(reply[1::2], reply[2::2]) if name[1:-2] in INFO_FIELDS]
+    if command[0] == "COMMAND":  # 2.10 gives no arity and no ACL categories, so only the positions of the key count
+        return reply[1][4:7]
     if command[0] == "FT.TAGVALS":
         return sorted(reply)
     if command[0] not in ("FT.SEARCH", "FT.AGGREGATE"):
