@@ -6,7 +6,7 @@
 #include "types/collection/collection.h"
 
 /* The context of one operation on the indexes of a bucket. This folder is pure: it reads and writes only through a
- * struct search_store. docs/formats/search.md has the records, and decision 100 the reasons.
+ * struct search_store. docs/formats/search.md has the records, and decision 99 the reasons.
  *
  * As in types/collection, the first error ends the operation. From then on all calls do nothing and find nothing, so a
  * caller checks search_error() once, at the end. */
