@@ -6,4 +6,5 @@ layer(sim_lib
   SOURCES sim_main.c sim_placement.c sim_campaign.c sim_engine.c sim_store_audit.c sim_client.c model.c sim_cluster.c sim_state.c sim_machine.c sim_workload.c sim_draw.c sim_answer.c sim_entry.c sim_walk.c sim_order.c
     sim_command.c sim_door.c sim_expiry.c sim_merge.c sim_backup.c sim_log_backup.c sim_restore.c sim_tenant.c sim_collector.c sim_worker.c sim_watcher.c sim_users.c sim_master.c shelf.c sim_monitor.c sim_nemesis.c sim_scenario.c sim_scale.c
     sim_actor.c sim_appender.c sim_editor.c sim_messages.c sim_pipeline.c sim_pubsub.c sim_quorum.c sim_quota.c sim_regrouper.c stream_model.c
+    search_draw.c search_model.c sim_index_audit.c sim_searcher.c
   USES sim_world sim_check sim_chord sim_directory commands)

@@ -46,6 +46,7 @@ extern const struct actor_kind pipelines_kind; /* sim_pipeline.c */
 extern const struct actor_kind pubsub_kind; /* sim_pubsub.c */
 extern const struct actor_kind quota_kind; /* sim_quota.c */
 extern const struct actor_kind regrouper_kind; /* sim_regrouper.c */
+extern const struct actor_kind searchers_kind; /* sim_searcher.c */
 
 /* Returns the actor's connection, which is opened if there is none. */
 struct connection *actor_connect(struct actor *actor);

@@ -152,6 +152,14 @@ enum sim_fault { SIM_FAULT_MAP(SIM_FAULT_ENUM) SIM_FAULTS };
     X(USERS, "changes of users that were acknowledged")                                            \
     X(EDITS, "predicted replies about documents and filters") \
     X(EARLY_EDITS, "writes of them refused before an upgrade") \
+    X(SEARCHES, "searches that agreed with the model")                                             \
+    X(INNER_SEARCHES, "the same within transactions")                                              \
+    X(OUTDATED_CENSUSES, "searches that a change overtook")                                        \
+    X(INDEX_CHECKS, "indexes compared with their documents")                                       \
+    X(BACKFILLS, "of them during a backfill")                                                      \
+    X(SEGMENTS, "segments of indexes")                                                             \
+    X(SEGMENT_MERGES, "of them merged")                                                            \
+    X(INDEX_MOVES, "moves of indexes to another slot")                                             \
     X(RISES, "members that went on to a new level after upgrades")
 
 #define SIM_SEEN_ENUM(name, text) SIM_SEEN_##name,

@@ -219,6 +219,7 @@ struct operators; /* sim_users.c */
 struct workers; /* sim_worker.c */
 struct actors; /* sim_actor.c */
 struct regrouper; /* sim_regrouper.c */
+struct searchers; /* sim_searcher.c */
 
 struct sim_cluster {
     const struct sim_cluster_options *options;
@@ -253,6 +254,7 @@ struct sim_cluster {
     struct workers *workers; /* NULL: nobody waits for keys */
     struct actors *actors; /* a list, one for each kind; NULL: the scenario has none */
     struct regrouper *regrouper; /* NULL: no bucket is regrouped */
+    struct searchers *searchers; /* NULL: no bucket has an index */
     struct operators *operators; /* NULL: there are no users; else one allocation */
     /* Some machine has run a command, to this answer. NULL: nobody wants to know. */
     void (*ran)(struct sim_cluster *cluster, const struct call *call, struct bytes answer);

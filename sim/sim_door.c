@@ -111,7 +111,8 @@ static uint32_t regroup_slice(const struct machine *machine)
 /* Where a scenario is about values in pages, small ones go there. 0: the default. */
 static uint32_t plain_max(const struct sim_cluster *cluster)
 {
-    if (cluster->nemesis.scenario.documents) return cluster->options->seed % 8 == 0 ? 0 : 200;
+    if (cluster->nemesis.scenario.documents || cluster->searchers != NULL)
+        return cluster->options->seed % 8 == 0 ? 0 : 200;
     return cluster->nemesis.scenario.large ? 100 : 0;
 }
 

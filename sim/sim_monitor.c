@@ -8,6 +8,7 @@
 #include "modules/directory/own/own.h"
 #include "modules/leaderless/leaderless.h"
 #include "modules/leaderless/replica/leaderless.h"
+#include "modules/quota/quota.h"
 #include "modules/restore/structure.h"
 #include "sim/sim_cluster_internal.h"
 #include "sim/sim_store_audit.h"
@@ -228,6 +229,7 @@ void monitor_collect(struct machine *machine)
     seen[SIM_SEEN_REPEATED] += stats.repeated;
     seen[SIM_SEEN_DIVERGENCES] += stats.divergences;
     seen[SIM_SEEN_REPAIRS] += stats.repairs;
+    seen[SIM_SEEN_EVICTED] += quota_host(&machine->op)->keys_evicted;
     if (leaderless_of(&machine->op) != NULL) {
         struct leaderless_stats quorum;
         leaderless_stats(leaderless_of(&machine->op), &quorum);

@@ -36,7 +36,6 @@ struct quota_clients {
     bool defined; /* the job */
     bool finishing;
     uint32_t final_step; /* 0 sets the quota; then a key each */
-    uint64_t evicted[MACHINES_MAX]; /* by each machine's process, as last seen */
     char element[ELEMENT_BYTES + 1];
     struct quota_client at[CLIENTS];
 };
@@ -196,10 +195,6 @@ static void on_reply(struct actor *actor, struct bytes reply)
         ASSERT(buffer_append(&own->reply, reply.at, reply.size) == OK);
     if (own->step == STEP_DEFINE && !is_error) all->defined = true;
     if (own->step == STEP_FINAL && !is_error) all->final_step++;
-    uint64_t evicted = quota_host(&actor->cluster->machines[actor->machine].op)->keys_evicted;
-    if (evicted > all->evicted[actor->machine])
-        actor->cluster->result->seen[SIM_SEEN_EVICTED] += evicted - all->evicted[actor->machine];
-    all->evicted[actor->machine] = evicted;
     if (prng_chance(actor->prng, 1, 20)) actor_move(actor);
 }
 

@@ -523,6 +523,7 @@ static const struct scenario scenarios[] = {
             [SIM_FAULT_REMOVE] = 300,
             [SIM_FAULT_STOP] = 2500,
             [SIM_FAULT_TRANSFER] = 2000}},
+    {.name = "search", .regrouped = ACTORS, .actors = &searchers_kind, .rates = {MIXED_RATES}},
 };
 /* Those from "folder" on meet only those who ask for them: with more to draw from every seed would mean another run. */
 enum { SCENARIOS = sizeof scenarios / sizeof scenarios[0], DRAWN_SCENARIOS = 8 };

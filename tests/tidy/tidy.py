@@ -85,7 +85,7 @@ FOLDERS = {
     "modules/migration": MODULES + "types/rdb/file.h types/rdb/rdb.h types/bloom/bloom.h",
     "commands": MODULES + "types/rdb/rdb.h types/bloom/bloom.h types/json modules/migration",
     "web": "",
-    "sim": NODE + MODULES + "commands",
+    "sim": NODE + MODULES + "commands modules/search/store.h modules/search/core/segments.h",
     "bench": NODE + "resp tls/remote.h",
     "server/loop": "tls/tls.h",
     "server/core": SERVER,
