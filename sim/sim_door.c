@@ -121,6 +121,7 @@ void door_open(struct machine *machine)
     commands_register();
     machine->work = (struct clock){.ctx = machine, .monotonic_ns = on_work};
     bool jobs = machine->cluster->nemesis.scenario.jobs;
+    bool gathers = machine->cluster->regrouper != NULL || machine->cluster->searchers != NULL;
     machine->op = (struct op_host){.node = machine->node,
         .seed = machine->io.seed,
         .ctx = machine,
@@ -131,7 +132,7 @@ void door_open(struct machine *machine)
         .script_memory = 1 << 20,
         .plain_string_max = plain_max(machine->cluster),
         .busy.serve = on_busy,
-        .gather_limit = machine->cluster->regrouper != NULL ? GATHER_LIMIT : 0,
+        .gather_limit = gathers ? GATHER_LIMIT : 0,
         .regroup_slice = regroup_slice(machine),
         .slice_steps = 64u << machine->io.seed / 12 % 6,
         .deadline_ns = (uint64_t)NODE_DEADLINE_MS * MILLISECOND,

@@ -468,7 +468,7 @@ static bool is_refusal(struct searchers *all, struct bytes reply)
     if (error == ANSWER_SOUND) return false;
     bool is_spread = all->cluster->regrouper != NULL &&
         (error == ANSWER_SEVERAL_RANGES || mentions(text, "SPREAD"));
-    all->must_gather |= is_spread && regrouper_allows_flush(all->cluster);
+    all->must_gather |= is_spread;
     return is_spread || actor_may_get(error);
 }
 
