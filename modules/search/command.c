@@ -274,7 +274,7 @@ static const struct command_hooks list_hooks = {.route = route_list};
 const struct command commands_search[] = {
     {"ft.create", -5, WRITES, run_create_index,
         "index [ON (HASH|JSON)] [PREFIX count prefix...] [FILTER expression] [LANGUAGE language] "
-        "[SCORE score] [STOPWORDS count [word...]] [SKIPINITIALSCAN] SCHEMA definition...",
+        "[SCORE score] [STOPWORDS count word...] [SKIPINITIALSCAN] SCHEMA definition...",
         "8.0.0", "O(N) for N keys with the prefixes, in the background",
         "Create an index of hashes or JSON documents", .kind = KIND_INDEX},
     {"ft.alter", -5, WRITES, run_alter_index, "index [SKIPINITIALSCAN] SCHEMA ADD definition...", "8.0.0",

@@ -1,6 +1,7 @@
 #include "base/check.h"
 #include "cluster/node/bucket.h"
 #include "cluster/node/keepalive.h"
+#include "cluster/node/marks.h"
 #include "cluster/node/membership.h"
 #include "cluster/node/past.h"
 #include "cluster/node/prefetch.h"
@@ -295,4 +296,52 @@ int64_t node_read_index_time_ms(const struct node *node, uint16_t range)
 {
     (void)node, (void)range;
     UNREACHABLE();
+}
+
+/* ---- no bucket has a search index ---- */
+
+bool node_txn_has_marks(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+struct key_mark node_txn_first_mark(const struct node *node)
+{
+    (void)node;
+    UNREACHABLE();
+}
+
+void node_txn_take_mark(struct node *node)
+{
+    (void)node;
+    UNREACHABLE();
+}
+
+void node_txn_drop_marks(struct node *node)
+{
+    (void)node;
+}
+
+void node_txn_mark_only_expiry(struct node *node, struct bytes key)
+{
+    (void)node, (void)key;
+}
+
+bool node_txn_flag_stale(struct node *node, uint16_t bucket)
+{
+    (void)node, (void)bucket;
+    UNREACHABLE();
+}
+
+bool node_txn_has_written_catalog(const struct node *node)
+{
+    (void)node;
+    return false;
+}
+
+uint64_t node_catalog_epoch(const struct node *node)
+{
+    (void)node;
+    return 0;
 }

@@ -6,7 +6,6 @@
 #include "cluster/map/map.h"
 #include "cluster/node/backup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/marks.h"
 #include "cluster/node/master.h"
 #include "cluster/node/past.h"
 #include "cluster/node/prefetch.h"
@@ -1498,52 +1497,4 @@ enum err node_replace_master(struct node *node)
 {
     (void)node;
     return ERR_NOT_FOUND;
-}
-
-/* ---- no bucket has a search index ---- */
-
-bool node_txn_has_marks(const struct node *node)
-{
-    (void)node;
-    return false;
-}
-
-struct key_mark node_txn_first_mark(const struct node *node)
-{
-    (void)node;
-    UNREACHABLE();
-}
-
-void node_txn_take_mark(struct node *node)
-{
-    (void)node;
-    UNREACHABLE();
-}
-
-void node_txn_drop_marks(struct node *node)
-{
-    (void)node;
-}
-
-void node_txn_mark_only_expiry(struct node *node, struct bytes key)
-{
-    (void)node, (void)key;
-}
-
-bool node_txn_flag_stale(struct node *node, uint16_t bucket)
-{
-    (void)node, (void)bucket;
-    UNREACHABLE();
-}
-
-bool node_txn_has_written_catalog(const struct node *node)
-{
-    (void)node;
-    return false;
-}
-
-uint64_t node_catalog_epoch(const struct node *node)
-{
-    (void)node;
-    return 0;
 }

@@ -23,7 +23,7 @@ STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
 TYPES = "types types/collection/collection.h types/collection/stream.h types/collection/paged_string.h "
-NODE_API = "".join("cluster/node/%s.h " % name for name in "node bucket level membership read request txn".split())
+NODE_API = "".join("cluster/node/%s.h " % name for name in "node bucket level marks membership read request txn".split())
 CALL = STORE + TYPES + NODE_API + "resp exec/wire cluster/node/past.h cluster/node/chore.h " \
     "cluster/node/whole_values.h " \
     "cluster/node/prefetch.h cluster/node/keepalive.h cluster/node/read_index.h " \
@@ -59,7 +59,8 @@ FOLDERS = {
     "modules/leaderless/quorum": "modules/leaderless/gossip/record.h",
     "modules/lua/sandbox": "resp types",
     "modules/pubsub/core": "resp exec/wire",
-    "modules/search/core": TYPES + "resp types/json types/collection/form.h types/collection/internal.h storage/value_arena.h storage/index_id.h",
+    "modules/search/core": TYPES + "resp types/json types/collection/form.h types/collection/internal.h "
+                           "types/collection/sortable.h storage/value_arena.h storage/index_id.h storage/patch.h",
     "modules/search": EXEC + ACL + "modules/search/core types/json",
     "modules/quota/ledger": "exec/wire cluster/map/bucket_record.h",
     "cluster/raft": "",
@@ -197,6 +198,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
 NAMES_ELSEWHERE = set(
     "COOP_TASKRUN MSG_PEEK SINGLE_ISSUER nng_stream nni_aio_begin submit_and_wait_timeout "  # the system's, libraries'
     "--cascade --grace-period --no-save --pipe "  # flags of other programs
+    "HYBRID PROFILE LANGUAGE_FIELD SCORE_FIELD "  # of Redis' search
     "size_max snake_case x_internal.h x_internal".split()  # examples of docs/STYLE.md
 )
 

@@ -47,6 +47,9 @@ json.toggle RW $|json.type R
 eval return(1) 2 RW RW|eval_ro return(1) 2 R R|evalsha x 1 RW|evalsha_ro x 1 R|fcall x 1 RW|fcall_ro x 1 R
 job run x keys 2 RW RW|job submit x keys 2 RW RW|job read x keys 2 R R
 own W|own.check E 1|own.info E|own.release W|own.renew W 1|fence 1 set W v|fence 1 get R|duramen.once x 1 getdel RW
+ft.create x x x x;here|ft.alter x x x x;here|ft.drop x;here|ft.dropindex x;here|ft._list;here|ft.info x;here|ft.tagvals x x;here
+ft.aliasadd x x;here|ft.aliasupdate x x;here|ft.aliasdel x;here|ft.search x *;here|ft.aggregate x *;here
+ft.aggregate x * withcursor;here|ft.cursor read x 1;here|ft.cursor del x 1;here
 keys *;here|scan 0;here|cluster getkeysinslot 0 1;here|duramen.watch x;here|duramen.page x;here
 dbsize;all R|randomkey;all R|cluster countkeysinslot 0;all R|flushdb;all W|flushall;all W;everywhere
 monitor;all R;everywhere|slowlog get;all R;everywhere|sync;all R;everywhere
@@ -69,6 +72,7 @@ cluster: addslots addslotsrange bumpepoch delslots delslotsrange failover flushs
 cluster: myshardid nodes replicas replicate reset saveconfig set-config-epoch setslot shards slaves slots
 command: count docs getkeys getkeysandflags help info list
 config: get help resetstat rewrite set
+ft.cursor: help
 function: delete dump flush help kill list load restore stats
 job: cancel define drop help list names result show wait
 json.debug: help

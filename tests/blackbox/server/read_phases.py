@@ -33,6 +33,8 @@ xinfo groups x%; xinfo consumers x% group
 json.get j%; json.get j% $.a[?(@.s=~"^m1")].n; json.mget j0 j% $.a[1]; json.type j% $.a; json.resp j% $.a[2]; json.debug memory j%
 json.strlen j% $.a[0].s; json.arrlen j% $.a; json.arrindex j% $.a 1; json.objkeys j%; json.objlen j%
 bf.exists b% 1; bf.mexists b% 1 x; bf.card b%; bf.info b%; bf.debug b%; bf.scandump b% 1
+ft.search i% m1*|m2 WITHSCORES; ft.search i% @n:[1,400] SORTBY n; ft.aggregate i% * GROUPBY 1 @g REDUCE COUNT 0 SORTBY 1 @g
+ft.search i% *=>[KNN~3~@v~$v] PARAMS 2 v aaaabbbb DIALECT 2; ft.tagvals i% g; ft.info tags
 """
 # These always run on the event loop.
 ON_THE_LOOP = {"hscan", "sscan", "zscan", "sort_ro", "eval_ro", "evalsha_ro", "fcall_ro",
@@ -41,11 +43,13 @@ ON_THE_LOOP = {"hscan", "sscan", "zscan", "sort_ro", "eval_ro", "evalsha_ro", "f
 
 def read_commands() -> list[list[str]]:
     lines = READS.strip().replace("\n", ";").split(";")
-    return [line.replace("%", size).split() for line in lines for size in "01"]
+    return [[word.replace("~", " ") if "KNN" in word else word for word in line.replace("%", size).split()]
+            for line in lines for size in "01"]
 
 
 def fill(client: Client) -> None:
-    client.must_all([("HSET", "one", "f", "v"), ("SET", "t", "v", "EXAT", 4000000000)])
+    client.must_all([("HSET", "one", "f", "v"), ("SET", "t", "v", "EXAT", 4000000000),
+                     ("FT.CREATE", "tags", "PREFIX", 1, "d", "SCHEMA", "g", "TAG")])
     for size, count in enumerate((5, 600)):
         numbers = range(count)
         client.must_all([
@@ -61,7 +65,10 @@ def fill(client: Client) -> None:
             ("JSON.ARRAPPEND", f"j{size}", "$.a", *(f'{{"n":{i},"s":"m{i}"}}' for i in numbers)),
             ("BF.INSERT", f"b{size}", "CAPACITY", 20 * count, "ITEMS", *numbers),
             *(("XADD", f"x{size}", f"{i + 1}-0", "f", i) for i in numbers),
-            ("XGROUP", "CREATE", f"x{size}", "group", 0)])
+            ("XGROUP", "CREATE", f"x{size}", "group", 0),
+            ("FT.CREATE", f"i{size}", "PREFIX", 1, f"d{size}:", "SCHEMA", "t", "TEXT", "g", "TAG", "n", "NUMERIC",
+             "v", "VECTOR", "HNSW", 6, "TYPE", "FLOAT32", "DIM", 2, "DISTANCE_METRIC", "L2"),
+            *(("HSET", f"d{size}:{i}", "t", f"m{i} words", "g", i % 7, "n", i, "v", f"{i:03}abbbb") for i in numbers)])
 
 
 def figure(client: Client, field: str) -> int:

@@ -1,6 +1,7 @@
 #include "commands/families.h"
 #include "exec/dispatch/once.h"
 #include "exec/dispatch/transaction.h"
+#include "modules/search/search.h"
 #include "server/redis/command.h"
 
 #include <criterion/criterion.h>
@@ -44,7 +45,7 @@ Test(command_table, every_family_is_in_the_table)
         commands_describe, commands_cluster, commands_sentinel, commands_monitor, commands_latency,
         commands_memory, commands_acl, commands_tracking, commands_watch, commands_page,
         commands_pause, commands_client_list, commands_database, commands_migration, commands_sync,
-        commands_increx};
+        commands_increx, commands_search};
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
         for (const struct command *command = families[i]; command->name != NULL; command++)
             of_families++;
