@@ -55,6 +55,18 @@ bool document_record_get(struct index *index, uint64_t number, struct document_r
     return true;
 }
 
+uint32_t document_records_prefetch(
+    struct index *index, uint64_t window, const struct bitmap *documents, uint32_t offset)
+{
+    enum { TOGETHER = 32 };
+    uint64_t numbers[TOGETHER];
+    size_t count = 0;
+    for (; count < TOGETHER && (offset = bitmap_next(documents, offset)) < WINDOW; offset++)
+        numbers[count++] = window * WINDOW + offset;
+    records_prefetch(index->search, index_record(index, TABLE_DOCUMENTS, 0), numbers, count);
+    return offset;
+}
+
 void document_record_put(struct index *index, const struct document_record *record)
 {
     struct work *work = index->search->scratch;

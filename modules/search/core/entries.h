@@ -1,7 +1,7 @@
 #ifndef MODULES_SEARCH_CORE_ENTRIES_H
 #define MODULES_SEARCH_CORE_ENTRIES_H
 
-#include "modules/search/core/index.h"
+#include "modules/search/core/numbers.h"
 
 /* What an index has of a document, apart from its words and vectors.
  *
@@ -60,6 +60,9 @@ struct document_record {
 
 /* The record must exist. False: the operation has ended. */
 bool document_record_get(struct index *index, uint64_t number, struct document_record *record_out);
+/* Prefetches the records of the next few documents of a window, from this offset on. Returns the offset behind them. */
+uint32_t document_records_prefetch(
+    struct index *index, uint64_t window, const struct bitmap *documents, uint32_t offset);
 void document_record_put(struct index *index, const struct document_record *record);
 /* Finds the record of a key. False: it has none. */
 bool document_record_find(struct index *index, struct bytes key, struct document_record *record_out);

@@ -12,7 +12,7 @@
 
 /* NOLINTBEGIN(misc-no-recursion) */
 
-enum { ENTRIES_PER_TEST = 24 }; /* a scan visits so many in the time that reading one record takes */
+enum { ENTRIES_PER_TEST = 8 }; /* a scan visits so many in the time that reading one record takes */
 
 struct matcher {
     const struct clause *clause;
@@ -215,8 +215,10 @@ static uint64_t next_window(const struct matcher *matcher, uint64_t window)
 static void test_each(struct matching *matching, struct matcher *matcher)
 {
     const struct clause *clause = matcher->clause;
+    uint32_t fetched = clause->kind == CLAUSE_VECTOR_RANGE ? WINDOW : 0;
     BITMAP_EACH (&matcher->matches, offset) {
         uint64_t number = matching->window * WINDOW + offset;
+        if (offset >= fetched) fetched = document_records_prefetch(matching->index, matching->window, &matcher->matches, offset);
         double distance;
         bool matches = clause->kind != CLAUSE_VECTOR_RANGE
             ? values_test(matching->index, clause, number)
