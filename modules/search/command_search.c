@@ -13,7 +13,7 @@ struct request {
     struct query_options options;
     struct ranking ranking;
     uint64_t offset;
-    bool has_content, with_sort_keys, with_payloads;
+    bool has_content, returns_none, with_sort_keys, with_payloads;
     ARRAY(struct returned) fields; /* none: all */
 };
 
@@ -28,7 +28,8 @@ static struct bytes without_at(struct bytes name)
 static void parse_return(struct arguments *arguments, struct request *request)
 {
     struct arguments list = arguments_list(arguments, "RETURN");
-    request->has_content &= list.count > 0;
+    request->fields.count = 0;
+    request->returns_none = list.count == 0;
     while (arguments_left(&list)) {
         struct returned field = {.path = arguments_text(&list, "RETURN")};
         field.name = list.count > 1 && arguments_accept(&list, "as") ? arguments_text(&list, "AS") : field.path;
@@ -118,6 +119,11 @@ static void answer_content(struct answer *answer, const struct request *request,
     if (request->fields.count == 0) {
         for (size_t i = 0; i < hit->query->distances.count; i++)
             add_cell(&content, hit->query->distances.at[i]->name, hit_get(hit, hit->query->distances.at[i]->name));
+        /* Redis also returns the field that it sorts by, under its name in the schema. */
+        struct bytes sort_by = request->ranking.sort_by;
+        const struct field *field = sort_by.at != NULL ? schema_find(&hit->index->schema, sort_by) : NULL;
+        if (field != NULL && !bytes_equal(field->name, field->path))
+            add_cell(&content, field->name, returned_cell(hit, field->name));
         hit_each_field(hit, add_field, &content);
     }
     answer_map_end(answer, place, content.count);
@@ -173,6 +179,7 @@ static void find(struct search_call *running)
     struct index *index = search_call_open(running, call->argv[1]);
     for (struct arguments arguments = search_call_arguments(running, 3); arguments_left(&arguments);)
         parse_option(&arguments, &request);
+    request.has_content &= !request.returns_none;
     if (!search_ok(search) || !search_call_parse(running, index, call->argv[2], &request.options, &query)) return;
     struct bytes sort_by = request.ranking.sort_by;
     if (sort_by.at != NULL && !hit_has_property(index, &query, sort_by)) {

@@ -11,7 +11,8 @@
 #include "types/geohash.h"
 
 /* As in Redis, an argument of the wrong type gives NaN in a function of numbers, null in one of times, and an error in
- * most functions of texts. All times are in UTC. */
+ * most functions of texts. But those take a number as its text, since Redis often has a hash's number as
+ * a text. All times are in UTC. */
 
 enum { MADE_SIZE_MAX = 32 << 20, TIME_TEXT_MAX = 1024, BYTES_PER_STEP = 32 };
 
@@ -345,14 +346,20 @@ const struct function *function_find(struct search *search, struct bytes name, s
 }
 
 struct cell function_call(struct evaluation *evaluation, const struct function *function,
-    const struct cell *arguments, size_t count)
+    struct cell *arguments, size_t count)
 {
     size_t size = 0;
     for (size_t i = 0; i < count; i++) {
         if (arguments[i].kind == CELL_ABSENT) return arguments[i];
+        bool needs_text = i < UINT_WIDTH && (function->texts >> i & 1);
+        if (needs_text && arguments[i].kind == CELL_NUMBER) {
+            char room[NUMBER_TEXT_MAX];
+            struct cell text = cell_of_text(number_text(arguments[i].number, room));
+            arguments[i] = cell_copy(evaluation->search->scratch, &text);
+        }
         if (arguments[i].kind == CELL_TEXT) {
             size += arguments[i].text.size;
-        } else if (i < UINT_WIDTH && (function->texts >> i & 1)) {
+        } else if (needs_text) {
             return evaluation_fail(evaluation,
                 "Invalid type for argument %zu in function '%s': it must be a string", i + 1,
                 function->name);

@@ -19,8 +19,8 @@ struct cell evaluation_fail(struct evaluation *evaluation, const char *format, .
 struct function;
 /* NULL: the name is unknown or the count of arguments is wrong, which ends the operation. */
 const struct function *function_find(struct search *search, struct bytes name, size_t count);
-/* The result may be in search->scratch, or borrow from the arguments. */
+/* The result may be in search->scratch, or borrow from the arguments. It may convert those. */
 struct cell function_call(struct evaluation *evaluation, const struct function *function,
-    const struct cell *arguments, size_t count);
+    struct cell *arguments, size_t count);
 
 #endif

@@ -89,7 +89,7 @@ Test(expression, functions)
 {
     EXPECT_ALL("log(exp(2))", "2", "LOG2(8)", "3", "abs(-2)", "2", "ceil(@n)", "2", "floor(-@n)",
         "-2", "sqrt('9')", "3", "sqrt('a')", "nan", "upper(@t)", "'ÄB,C'", "lower(@t)", "'äb,c'",
-        "lower(1)", "null", "strlen(@t)", "5", "startswith(@t,'Ä')", "1", "startswith('a','ab')",
+        "lower(1)", "null", "strlen(@n)", "3", "strlen(@t)", "5", "startswith(@t,'Ä')", "1", "startswith('a','ab')",
         "0", "contains('banana','ana')", "2", "contains('ab','')", "3", "substr('hello',1,2)",
         "'el'", "substr('hello',-3,inf)", "'llo'", "substr('hello',1,-1)", "'ell'",
         "substr('hello',-9,2)", "''", "substr('hello',0/0,2)", "''",
@@ -122,7 +122,7 @@ Test(expression, mistakes)
         "refused: No such parameter `q` ", "matched_terms()",
         "refused: Unknown function name 'matched_terms' ", "abs()", "refused: Function 'abs' ",
         "case(1,2)", "refused: Function 'case' ", "'a'+1", "failed: Invalid numeric ", "!('a'<1)",
-        "failed: Error converting ", "strlen(1)", "failed: Invalid type ", "format('%d',1)",
+        "failed: Error converting ", "strlen(NULL)", "failed: Invalid type ", "format('%d',1)",
         "failed: Unknown format ", "format('%s')", "failed: Not enough ", "to_number('a')",
         "failed: to_number: ");
 }
