@@ -73,6 +73,8 @@ def open_cursors(client: Client) -> int:
 
 
 def stored_bytes(client: Client) -> int:
+    client.must("BUCKET", "SET", 0, "MAXBYTES", "1gb")
+    eventually(lambda: b"bytes" in client.must("BUCKET", "INFO", 0), what="the bytes are counted")
     info = client.must("BUCKET", "INFO", 0)
     return info[info.index(b"bytes") + 1]
 
