@@ -142,7 +142,7 @@ static void alias(struct search_call *running)
     if (target != NULL && WORK_ROOM(search->work, &target->aliases, 1))
         target->aliases.at[target->aliases.count++] = name;
     catalog_save(search, &running->catalog);
-    reply_ok(call);
+    if (search_ok(search)) reply_ok(call);
 }
 
 void run_alias(struct call *call)
