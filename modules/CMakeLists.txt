@@ -64,13 +64,13 @@ layer(modules_quota SOURCES quota/evict.c quota/quota.c quota/quota_book.c quota
   USES modules_pubsub modules_quota_ledger)
 layer(modules_buckets SOURCES buckets/bucket.c buckets/commands.c buckets/quota_requests.c buckets/together.c
   buckets/auto_gather.c buckets/coordinator.c buckets/databases.c buckets/layout.c buckets/mover.c buckets/reclaim.c buckets/regroup_range.c
-  USES modules_directory modules_quota)
+  USES modules_directory modules_quota modules_search)
 layer(modules_jobs SOURCES jobs/commands.c jobs/job_ask.c jobs/job_later.c jobs/job_queue.c jobs/job_run.c
   jobs/job_text.c jobs/job_use.c jobs/errand.c jobs/executable.c
   USES modules_directory modules_jobs_child modules_jobs_language modules_quota)
 layer(modules_restore SOURCES restore/fill.c restore/fill_direct.c restore/fill_range.c restore/fill_source.c
-  restore/log_fetch.c restore/structure.c restore/spool.c restore/downgrade.c
-  USES modules_jobs modules_leaderless modules_lua storage_archive)
+  restore/index_check.c restore/log_fetch.c restore/structure.c restore/spool.c restore/downgrade.c
+  USES modules_jobs modules_leaderless modules_lua modules_search_core storage_archive)
 layer(modules_migration SOURCES migration/apply.c migration/commands.c migration/export.c migration/piece.c
   migration/record.c
   USES modules_buckets modules_restore storage_archive)

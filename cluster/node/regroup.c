@@ -182,6 +182,12 @@ static uint16_t slot_after_replace(
     return slot == SLOT_SPREAD && source->together ? source->slot : slot;
 }
 
+bool node_replace_spreads(const struct node *node, uint16_t bucket, uint16_t source)
+{
+    return slot_after_replace(node_bucket_settings(node, bucket),
+               node_bucket_settings(node, source)) == SLOT_SPREAD;
+}
+
 static enum err adopt_settings(
     struct node *node, struct bucket_record *record, const struct bucket_record *source)
 {

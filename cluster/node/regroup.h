@@ -42,6 +42,8 @@ enum err node_bucket_raise_versions(struct node *node, uint16_t bucket, uint64_t
  * the bucket is dropped, and `source` gets its name. ERR_NOT_FOUND; ERR_AGAIN. */
 enum err node_bucket_replace(
     struct node *node, uint16_t bucket, uint16_t source, uint64_t bytes) MUST_CHECK;
+/* Returns whether that attempt would leave the keys spread, as far as this node knows. */
+bool node_replace_spreads(const struct node *node, uint16_t bucket, uint16_t source);
 
 enum regroup_step {
     REGROUP_PROGRESS, /* `number` bytes are copied */

@@ -136,7 +136,12 @@ static void on_round(struct scatter *scatter, const struct answer_failure *failu
     ASSERT(!coordinator->has_decided); /* a decision cancels the round */
     scatter->host->wake(scatter->host->ctx);
     if (layout->attempt != coordinator->attempt) return;
-    if (coordinator->worst == RANGE_CANCELLED) {
+    if (coordinator->worst == RANGE_INDEXED) {
+        log_warn("a bucket is not spread, because it has got a search index; drop its indexes, and "
+                 "set the layout again",
+            "bucket=%s", node_bucket_name(node, coordinator->bucket));
+        decide(coordinator, REGROUP_GIVE_UP, REGROUP_NO_FAILURE);
+    } else if (coordinator->worst == RANGE_CANCELLED) {
         log_warn("a bucket is not replaced, because the restored keys were flushed, or the restore "
                  "was of another cluster or is a day old",
             "bucket=%s", node_bucket_name(node, coordinator->bucket));

@@ -7,6 +7,7 @@
 #include "exec/call/hooks.h"
 #include "exec/dispatch/execute.h"
 #include "modules/buckets/together.h"
+#include "modules/search/search.h"
 
 /*   FORWARD_LAYOUT  u8 step | buckets | sharing | u8 wish | u16 slot | u64 bytes | u64 limit
  *     reply of a data range  u64 bytes of `buckets` | u64 bytes of `sharing`
@@ -349,6 +350,23 @@ static bool execute_change(
     return true;
 }
 
+/* Returns why the change would spread keys that have a search index in this range, or NULL. */
+static const char *find_index(struct op_host *host, uint16_t range, const struct change *change)
+{
+    const struct node *node = host->node;
+    bool replaces = change->step == STEP_REPLACE;
+    uint16_t bucket = last_of(&change->buckets), source = replaces ? source_of(change) : bucket;
+    if (bucket >= node_bucket_count(node) || source >= node_bucket_count(node)) return NULL;
+    bool spreads =
+        replaces ? node_replace_spreads(node, bucket, source) : change->wish == LAYOUT_SPREAD;
+    if (!spreads || node_bucket_range(node, source) != range || !search_has_index(host, source))
+        return NULL;
+    return replaces ? "the restored keys have a search index, so the bucket must not have the "
+                      "layout SPREAD; set AUTO"
+                    : "a bucket with a search index cannot be spread; drop its indexes first "
+                      "(FT._LIST, FT.DROPINDEX)";
+}
+
 static bool layout_execute(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution)
 {
@@ -368,6 +386,8 @@ static bool layout_execute(
         return execution_fail(execution, ANSWER_WRONG,
             "another restore of the bucket is unfinished; flush or drop the bucket first");
     }
+    const char *indexed = find_index(host, execution->range, &change);
+    if (indexed != NULL) return execution_fail(execution, ANSWER_WRONG, indexed);
     for (uint16_t id = 0; execution->range == SHARED_RANGE && id < node_bucket_count(host->node);
         id++) {
         struct plan plan = plan_for_lock(host->node, id, true);

@@ -16,6 +16,7 @@ enum range_state {
     RANGE_LOST, /* the attempt cannot succeed, but another one may */
     RANGE_NO_ROOM, /* a target's disk is full */
     RANGE_CANCELLED, /* the keys that are to replace the bucket's are no longer the restored ones */
+    RANGE_INDEXED, /* the keys are to be spread, but have a search index */
 };
 
 /* Starts the mover of a range that has just proposed to enter the attempt. Does nothing if memory runs out. */

@@ -6,6 +6,7 @@
 #include "exec/dispatch/execute.h"
 #include "modules/buckets/bucket.h"
 #include "modules/buckets/databases.h"
+#include "modules/search/search.h"
 
 /* A round has the steps of cluster/node/together.c. All ranges LOOK which databases are in use, and range 0 CLOSEs some
  * of the others. All ranges VOUCH that those are still unused, and take no key for them from then on. Range 0 ENDs the
@@ -160,7 +161,8 @@ static bool is_used(struct op_host *host, uint16_t range, uint16_t id)
     uint16_t own = node_bucket_range(node, id);
     if (own != 0 && own != range) return false;
     return node_count(node, NODE_PENDING, range, id) > 0 ||
-        node_bucket_lock(node, id) != NODE_UNLOCKED || exec_hooks.is_restoring(host, range, id) ||
+        (own != 0 && search_has_index(host, id)) || node_bucket_lock(node, id) != NODE_UNLOCKED ||
+        exec_hooks.is_restoring(host, range, id) ||
         (node_bucket_closing(node, id) != 0 && !modules_may_regroup(host, range, id));
 }
 

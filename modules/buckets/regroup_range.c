@@ -2,6 +2,7 @@
 
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/once.h"
+#include "modules/search/search.h"
 
 enum {
     RECORD_ROOM = 1024,
@@ -67,6 +68,10 @@ static enum range_state advance(
     uint16_t source = node_regroup_source(node, bucket);
     ASSERT(node_bucket_settings(node, bucket)->layout.attempt != 0);
     if (source != bucket && !modules_is_restored(host, range, source)) return RANGE_CANCELLED;
+    /* FT.CREATE may run until the bucket is frozen, which the last of these checks follows */
+    if (node_bucket_settings(node, bucket)->layout.to_slot == SLOT_SPREAD &&
+        node_bucket_range(node, source) == range && search_has_index(host, source))
+        return RANGE_INDEXED;
     if (mover == NULL && is_source(node, range, bucket)) return RANGE_LOST;
     bool may_go_on = modules_may_regroup(host, range, bucket) &&
         (closing == 0 ||

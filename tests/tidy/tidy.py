@@ -77,12 +77,14 @@ FOLDERS = {
     "modules/directory": EXEC + "modules/directory/own/own.h modules/directory/own/record.h",
     "modules/leaderless/replica": STORE + NODE_API + "exec/wire modules/leaderless/gossip modules/leaderless/quorum",
     "modules/leaderless": EXEC + "modules/leaderless/gossip modules/leaderless/replica/leaderless.h",
-    "modules/buckets": EXEC + ACL + "cluster/map/map.h modules/directory modules/quota",
+    "modules/buckets": EXEC + ACL + "cluster/map/map.h modules/directory modules/quota modules/search/search.h",
     "modules/changefeed": EXEC + ACL,
     "modules/jobs": EXEC + ACL + "modules/jobs/language modules/directory modules/quota",
     "modules/lua": EXEC + ACL + "types/rdb/rdb.h modules/lua/sandbox/script.h",
-    "modules/restore": MODULES + "types/collection/check.h cluster/map/map.h cluster/map/members.h",
-    "modules/migration": MODULES + "types/rdb/file.h types/rdb/rdb.h types/bloom/bloom.h",
+    "modules/restore": MODULES + "types/collection/check.h cluster/map/map.h cluster/map/members.h "
+    "modules/search/core",
+    "modules/migration": MODULES + "types/rdb/file.h types/rdb/rdb.h types/bloom/bloom.h modules/search/core "
+    "cluster/map/map.h",
     "commands": MODULES + "types/rdb/rdb.h types/bloom/bloom.h types/json modules/migration",
     "web": "",
     "sim": NODE + MODULES + "commands",
@@ -99,7 +101,7 @@ FOLDERS = {
     "cli/client": CLI,
     "cli/admin": CLI,
     "cli/backup": CLI,
-    "cli/migration": CLI + "cli/backup types/rdb/file.h types/json/digest.h",
+    "cli/migration": CLI + "cli/backup types/rdb/file.h types/json/digest.h modules/search/core",
     "cli/top": CLI + "cli/admin",
     "cli": CLI + "cli/client cli/admin cli/backup cli/top bench/bench.h sim/sim.h",
 }
