@@ -80,7 +80,8 @@ void modules_register(void)
         .gather = auto_gather,
         .confirm_spread = together_check,
         .is_restoring = fill_is_locked,
-        .is_filling = fill_is_filling};
+        .is_filling = fill_is_filling,
+        .lacks_pages = fill_lacks_pages};
     modules_set_closing_order(in_closing_order);
     for (size_t i = 0; i < sizeof in_turn_order / sizeof *in_turn_order; i++) {
         module_register(in_turn_order[i]);

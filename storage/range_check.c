@@ -21,7 +21,13 @@ const char *range_finding_text(
 {
     char key[RANGE_KEY_TEXT_SIZE];
     unsigned bucket = stored_decode(finding->bucket).owner;
-    if (finding->orphans == 0) {
+    if (finding->index.at != NULL) {
+        char index[RANGE_KEY_TEXT_SIZE];
+        snprintf(at, RANGE_FINDING_TEXT_SIZE,
+            "range %u, bucket %u, search index \"%.100s\"%s%.300s%s: %s", range, bucket,
+            range_key_text(finding->index, index), finding->key.size > 0 ? ", key \"" : "",
+            range_key_text(finding->key, key), finding->key.size > 0 ? "\"" : "", finding->problem);
+    } else if (finding->orphans == 0) {
         snprintf(at, RANGE_FINDING_TEXT_SIZE, "range %u, bucket %u, key \"%s\": %s", range, bucket,
             range_key_text(finding->key, key), finding->problem);
     } else {

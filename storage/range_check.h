@@ -17,6 +17,17 @@ struct range_finding {
     const char *problem; /* for people */
     /* or, if this is not 0, the number of records in the bucket that belong to no key. */
     uint64_t orphans;
+    struct bytes
+        index; /* if `at` is not NULL, this search index differs; the key may then be empty */
+};
+
+/* A range of a stopped node's store, which has exactly the state after some entry. */
+struct range_reader {
+    const struct kv_ops *ops;
+    struct kv_read *read;
+    uint16_t range;
+    int64_t now_ms; /* no key that expires later has been removed for that reason */
+    bool (*goes_on)(void *ctx); /* gets the check's `ctx` every few milliseconds */
 };
 
 /* Gets the id of a large value that has pages in the bucket, but neither a key nor a GC task. */
@@ -40,6 +51,8 @@ struct range_checker {
     /* Frees the check's memory. If all entries were added (`whole`), it first reports what only the end shows. False:
      * memory was short, so not everything was checked. */
     bool (*end)(struct range_check *check, bool whole);
+    /* May be called after the last add(): reports what only lookups show. Returns NULL, or what it has left out. */
+    const char *(*compare)(struct range_check *check, const struct range_reader *reader);
 };
 
 /* What `duramen verify` allows its checks. */

@@ -404,8 +404,11 @@ static bool set_layouts(struct fill_run *run, bool last)
             return false;
         if (name[0] == '\0' || settings->mode != BUCKET_LEADER || (is_auto && place[0] == '\0'))
             continue;
+        /* FT.CREATE has overtaken a spread, which the cluster was about to give up */
+        bool stays = settings->together && bucket->has_index_records &&
+            settings->layout.wish == LAYOUT_SPREAD;
         bool is_set = ask_step(run, NULL, "step=layout&bucket=%s&layout=%s%s", name,
-            layout_wish_name(settings->layout.wish), place);
+            layout_wish_name(stays ? LAYOUT_TOGETHER : settings->layout.wish), place);
         bucket->is_gathered = is_set && settings->together;
         if (is_set) continue;
         /* older versions know only TOGETHER */

@@ -417,6 +417,7 @@ const struct subcommand cli_verify = {"verify",
     "check every checksum of a stopped node's data directory or of a backup", run_verify,
     verify_options, sizeof(struct restore_input), .usage = "DIR|FILE|s3://BUCKET/PREFIX", 0, 1,
     .doc = "Checks every checksum of a stopped node's data directory, or of a backup (- is "
-           "standard input), and the structure of collections. In a directory or "
+           "standard input), and the structure of collections. In a data directory it also "
+           "compares each search index with its documents. In a directory or "
            "s3://BUCKET/PREFIX with backups it checks all, and that their log has no gap. If there "
            "is damage, each finding is a line on standard error, and the exit code is 3."};

@@ -100,6 +100,8 @@ struct exec_hooks {
     bool (*is_restoring)(struct op_host *host, uint16_t range, uint16_t bucket);
     /* Also true for the spare bucket of `restore --replace`, which has no lock. `range` must not be 0. */
     bool (*is_filling)(struct op_host *host, uint16_t range, uint16_t bucket);
+    /* Likewise, but only until all pages have arrived, and with them the records of indexes. */
+    bool (*lacks_pages)(struct op_host *host, uint16_t range, uint16_t bucket);
 };
 
 /* Filled by modules_register(), before any other thread looks at it. */

@@ -102,8 +102,9 @@ bool fill_forget(struct op_host *host, uint16_t range, uint16_t bucket);
 bool fill_unlock(struct op_host *host, uint16_t range, uint16_t bucket);
 /* See exec_hooks.is_restoring. */
 bool fill_is_locked(struct op_host *host, uint16_t range, uint16_t bucket);
-/* See exec_hooks.is_filling. */
+/* See exec_hooks.is_filling and lacks_pages. */
 bool fill_is_filling(struct op_host *host, uint16_t range, uint16_t bucket);
+bool fill_lacks_pages(struct op_host *host, uint16_t range, uint16_t bucket);
 /* This key and value of ONCE_BUCKET say that a restore has begun in their range and not ended: the range may have
  * parts whose headers are still to come. */
 bool fill_is_unfinished(struct bytes key, struct bytes record);

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/node/chore.h"
+#include "cluster/node/marks.h"
 #include "cluster/node/regroup.h"
 #include "exec/call/leaf_hints.h"
 #include "exec/call/mode.h"
@@ -17,6 +18,7 @@
 #include "modules/quota/evict.h"
 #include "modules/restore/fill.h"
 #include "modules/restore/fill_internal.h"
+#include "storage/index_id.h"
 #include "types/collection/collection.h"
 
 /* The side of a range: what it remembers of a filling, and whether it takes part.
@@ -31,6 +33,9 @@
  *   the first of them *seals* the range, which then ignores parts. The seal is a second record, with the id as its
  *   value, because older versions would misread a longer first one.
  * - A header is not put if the removal of its parts has begun.
+ *
+ * The records of search indexes are parts, and the keys that come with them are not indexed again. So an index is whole
+ * once the range is sealed. From then on it follows expiry and eviction, and the keys that are repeated.
  *
  * The restore of one bucket has its own two records, so several can run at once. Their keys have the cluster's id, so
  * they do not count in a cluster that is restored from this one. The first ends with the u32 generation of the bucket's
@@ -361,6 +366,15 @@ static bool is_known(
     return found || node_get(host->node, NODE_PENDING, JOB_ENDED_BUCKET, entry->key, value) == OK;
 }
 
+/* Keys may arrive before the catalog of their indexes, so nothing has noted those that were evicted until then. */
+static bool is_late_catalog(const struct node *node, uint16_t bucket, struct bytes key)
+{
+    struct stored_bucket stored = stored_decode(bucket);
+    if (stored.kind != NODE_PART_BUCKETS || !is_catalog_or_stale_flag(key)) return false;
+    const struct bucket_settings *settings = node_bucket_settings(node, stored.owner);
+    return settings != NULL && settings->together && quota_evicts(&settings->quota);
+}
+
 /* In the open transaction; false: no room. */
 static bool put_entry(struct filling *filling, uint16_t bucket, const struct forward_entry *entry)
 {
@@ -376,6 +390,8 @@ static bool put_entry(struct filling *filling, uint16_t bucket, const struct for
     value = fill_value_of(entry);
     uint16_t range = filling->execution->range;
     if (!node_put_value(host->node, range, bucket, entry->key, &value)) return false;
+    if (is_late_catalog(host->node, bucket, entry->key))
+        return node_txn_flag_stale(host->node, stored_decode(bucket).owner);
     if (bucket >= NODE_BUCKETS_MAX || value.flags != PAGED_STRING) return true;
     /* A batch of headers may stand for more than a transaction can log. That must not fail the restore. */
     struct node_savepoint before = node_txn_savepoint(host->node);
@@ -615,6 +631,7 @@ static bool write(struct filling *filling, struct codec_reader *reader)
     node_hear_time(node, filling->time_ms);
     node_txn_begin(node);
     enum taken taken = filling->step == FILL_PUT ? take_entries(filling, reader) : TAKEN;
+    if (!filling->sealed || filling->seals) node_txn_drop_marks(node);
     if (begin && begins_anew(filling) && !forget_done(filling)) taken = TAKEN_NO_ROOM;
     if (taken == TAKEN && begin && !go_on_from(filling)) taken = TAKEN_NO_ROOM;
     if (filling->step == FILL_CANCEL) {
@@ -703,6 +720,22 @@ bool fill_is_filling(struct op_host *host, uint16_t range, uint16_t bucket)
     return fill_is_locked(host, range, bucket) ||
         (name != NULL && bytes_have_prefix(bytes_of_text(name), bytes_of_text(FILL_SPARE_PREFIX)) &&
             may_be_running(host, range, bucket));
+}
+
+static bool is_sealed(struct op_host *host, uint16_t range, uint16_t scope)
+{
+    uint8_t at[KEY_SIZE_MAX];
+    struct value record, seal;
+    return get_record(host, range, scope, &record) == OK &&
+        node_get(host->node, NODE_PENDING, ONCE_BUCKET, key_of(host, range, SEAL_NAME, scope, at),
+            &seal) == OK &&
+        bytes_equal(seal.bytes, bytes_skip(record.bytes, RECORD_HEAD));
+}
+
+bool fill_lacks_pages(struct op_host *host, uint16_t range, uint16_t bucket)
+{
+    return fill_is_filling(host, range, bucket) &&
+        !is_sealed(host, range, has_lock(host, range, ALL_BUCKETS) ? ALL_BUCKETS : bucket);
 }
 
 /* A restore brings the parts of a collection before its key, and a regrouping would leave them behind as garbage. A

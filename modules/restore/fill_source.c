@@ -124,9 +124,10 @@ enum err source_look(struct source *source, const struct backup_entry *entry)
         source->streams = true;
     if (bucket < NODE_BUCKETS_MAX && value_type_row(entry->value.flags)->level > source->type_level)
         source->type_level = value_type_row(entry->value.flags)->level;
-    if (stored_decode(bucket).kind == NODE_PART_BUCKETS && is_index_record(user_key(entry)) &&
-        source->type_level < LEVEL_MODULE_TYPES)
-        source->type_level = LEVEL_MODULE_TYPES;
+    if (stored_decode(bucket).kind == NODE_PART_BUCKETS && is_index_record(user_key(entry))) {
+        source->buckets[stored_decode(bucket).owner].has_index_records = true;
+        if (source->type_level < LEVEL_SEARCH) source->type_level = LEVEL_SEARCH;
+    }
     if (stored_decode(bucket).kind == NODE_VERTEX_BUCKETS) learn_fence(source, entry);
     return bucket == OWN_LANE_BUCKET ? learn_lane(source, entry) : OK;
 }

@@ -22,6 +22,7 @@ struct source_bucket {
     struct bucket_settings settings;
     struct bucket_quota quota;
     uint32_t generation; /* the generation in which the bucket got its id: node_bucket_state() */
+    bool has_index_records;
     uint16_t there; /* its id in the target cluster; set by the caller */
     bool is_gathered; /* set by the caller: its entries get FILL_GATHERED */
 };

@@ -1,6 +1,7 @@
 #include "modules/restore/structure.h"
 
 #include "modules/restore/fill.h"
+#include "modules/restore/index_check.h"
 #include "types/collection/check.h"
 
 static void on_found(void *ctx, const struct range_finding *finding)
@@ -59,4 +60,4 @@ static bool end(struct range_check *check, bool whole)
     return checked;
 }
 
-const struct range_checker structure_checker = {add, end};
+const struct range_checker structure_checker = {add, end, structure_compare_indexes};

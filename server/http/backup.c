@@ -211,8 +211,8 @@ void request_make_cut(struct request *request)
         request->value.size = 0;
         request_fail(request, 409, "refused",
             newer > BACKUP_FORMAT_PAGES
-                ? "the cluster has stored JSON documents or Bloom filters, which this version of "
-                  "`duramen backup` cannot read; upgrade it"
+                ? "the cluster has stored JSON documents or Bloom filters, or has had a search "
+                  "index, which this version of `duramen backup` cannot read; upgrade it"
                 : "the cluster's log has strings in pages or elements of 16 MiB or more, which "
                   "this "
                   "version of `duramen backup` cannot read; upgrade it, or finish the nodes' "

@@ -29,6 +29,7 @@
  *
  *   M applied promised segment absent store   what the meta database says, before anything else
  *   P range values                            it is alive, and where
+ *   A                                         it is alive
  *   F sentence                                a damage
  *   N                                         it is of a newer version
  *   U sentence                                something could not be checked, which is no damage
@@ -52,6 +53,7 @@ struct walk {
     uint32_t data_ranges;
     uint16_t range; /* that `structure` is of; 0: none yet */
     bool checks; /* `structure` has got all of that range so far */
+    int64_t time_ms; /* of that range */
     uint32_t broken;
 };
 
@@ -139,11 +141,12 @@ static void begin_structure(struct walk *walk, uint16_t range)
     (void)walk->checker->end(&walk->structure, false);
     walk->range = range;
     walk->checks = meta_get_range(walk->ops, walk->read, range, &meta) == OK;
+    walk->time_ms = walk->checks ? meta.time_ms : 0;
     if (!walk->checks || range_meta_is_exact(&meta)) return;
     walk->checks = false;
     say(walk,
         "U note: the node was stopped during a checkpoint or a snapshot, so the structure of "
-        "collections was not checked in all ranges");
+        "collections was not checked in all ranges, nor were their search indexes");
 }
 
 static void on_damaged_value(void *ctx, uint16_t range, struct bytes key)
@@ -161,11 +164,20 @@ static void on_value(void *ctx, uint16_t range, struct bytes key, const struct v
     if (walk->checks) walk->checker->add(&walk->structure, key, value);
 }
 
+static bool on_compared(void *ctx)
+{
+    say(ctx, "A");
+    return true;
+}
+
 static void on_range(void *ctx, uint16_t range)
 {
     struct walk *walk = ctx;
-    if (range == walk->range && walk->checks && !walk->checker->end(&walk->structure, true))
-        say(walk, "U " RANGE_CHECK_INCOMPLETE);
+    if (range != walk->range || !walk->checks) return;
+    struct range_reader reader = {walk->ops, walk->read, range, walk->time_ms, on_compared};
+    const char *left_out = walk->checker->compare(&walk->structure, &reader);
+    if (left_out != NULL) say(walk, "U note: %s", left_out);
+    if (!walk->checker->end(&walk->structure, true)) say(walk, "U " RANGE_CHECK_INCOMPLETE);
 }
 
 static bool on_progress(void *ctx, uint16_t range, uint64_t values)
