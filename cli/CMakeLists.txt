@@ -13,7 +13,7 @@ layer(cli_backup SOURCES backup/backup.c backup/backup_drop.c backup/backup_fetc
   backup/salvage.c backup/shell.c backup/time_text.c
   USES cli_common modules_restore)
 layer(cli_migration SOURCES migration/compare.c migration/count.c migration/export.c migration/follow.c
-  migration/follower.c migration/import.c migration/key_set.c migration/libraries.c migration/link.c migration/load.c
+  migration/follower.c migration/import.c migration/indexes.c migration/key_set.c migration/libraries.c migration/link.c migration/load.c
   migration/monitor.c migration/pause.c migration/promote.c migration/replay.c migration/scratch_node.c migration/settings.c
   migration/skip.c migration/source.c migration/target.c migration/unpack.c
   USES cli_backup commands PkgConfig::ZLIB PkgConfig::ZSTD m)

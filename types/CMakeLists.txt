@@ -7,7 +7,7 @@ layer(types_collection SOURCES collection/check.c collection/collection.c collec
   json/document.c json/edit.c json/narrow.c json/number.c json/parse.c json/path_parse.c json/path_select.c json/records.c json/regex.c
   json/text.c
   USES base types PkgConfig::PCRE2 m)
-layer(types_rdb SOURCES rdb/codec.c rdb/crc64.c rdb/file_read.c rdb/module.c rdb/packed.c rdb/read.c rdb/reader.c rdb/stream_read.c rdb/stream_write.c
+layer(types_rdb SOURCES rdb/codec.c rdb/crc64.c rdb/file_read.c rdb/index_read.c rdb/module.c rdb/packed.c rdb/read.c rdb/reader.c rdb/stream_read.c rdb/stream_write.c
   rdb/write.c rdb/writer.c
   bloom/rdb.c json/cbor.c json/digest.c json/rdb.c
   USES types_collection storage m)

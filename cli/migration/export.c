@@ -25,6 +25,9 @@ struct download {
     int fd;
     uint64_t received, written, keys;
     double shown_s;
+    struct buffer indexes; /* export_index_commands() */
+    char index_file[PATH_MAX];
+    bool has_index_file;
 };
 
 static void show_progress(struct download *self)
@@ -75,6 +78,9 @@ static bool export_to(struct download *self, struct export_input *input, int fd)
     if ((self->conversion = export_open(&config)) == NULL) return cli_complain("out of memory");
     if (operator_try(&input->operator, &request) == OK) {
         self->failure = export_finish(self->conversion, &self->keys);
+        struct bytes commands = export_index_commands(self->conversion);
+        if (commands.size > 0 && buffer_append(&self->indexes, commands.at, commands.size) != OK)
+            self->failure = "out of memory";
     } else if (self->failure == NULL) {
         self->failure = request.detail;
     }
@@ -94,7 +100,31 @@ bool export_for_import(const struct operator_input *access, int fd)
     struct export_input input = {
         .operator = *access, .target = RDB_FOR_REDIS_8, .is_for_import = true};
     input.operator.out = cli_temporary_folder();
-    return export_to(&(struct download){0}, &input, fd);
+    struct download self = {0};
+    bool done = export_to(&self, &input, fd);
+    buffer_deinit(&self.indexes);
+    return done;
+}
+
+static bool save_indexes(struct download *self, const char *out)
+{
+    char *path = self->index_file, temporary[sizeof self->index_file + sizeof ".partial"];
+    struct partial partial;
+    if (snprintf(path, PATH_MAX, "%s.indexes", out) >= PATH_MAX)
+        return cli_complain("the path of --out is too long");
+    (void)snprintf(temporary, sizeof temporary, "%s.partial", path);
+    if (self->indexes.size == 0) {
+        if (access(path, F_OK) == 0)
+            fprintf(stderr, "note: there is no search index, so %s is not of this export\n", path);
+        return true;
+    }
+    if (!partial_open(&partial, temporary)) return false;
+    bool is_written = ftruncate(partial.fd, 0) == 0 &&
+        file_write_all(partial.fd, buffer_view(&self->indexes)) == OK && fsync(partial.fd) == 0;
+    self->has_index_file = is_written ? partial_rename(&partial, path)
+                                      : cli_complain("%s cannot be written: %m", temporary);
+    partial_close(&partial);
+    return self->has_index_file;
 }
 
 static bool export_to_path(struct download *self, struct export_input *input)
@@ -111,13 +141,28 @@ static bool export_to_path(struct download *self, struct export_input *input)
         if (partial_open(&partial, temporary)) {
             done = (ftruncate(partial.fd, 0) == 0 ||
                        cli_complain("%s cannot be written: %m", temporary)) &&
-                export_to(self, input, partial.fd) && partial_rename(&partial, path);
+                export_to(self, input, partial.fd) && save_indexes(self, input->operator.out) &&
+                partial_rename(&partial, path);
             partial_close(&partial);
         }
         free(temporary);
     }
     free(path);
     return done;
+}
+
+static void note_indexes(const struct download *self)
+{
+    if (self->has_index_file) {
+        fprintf(stderr,
+            "note: %s has the commands that create the search indexes; send them to Redis with "
+            "`redis-cli --pipe`. `duramen import` finds the indexes in the RDB file\n",
+            self->index_file);
+    } else {
+        fputs("note: only `duramen import` finds the search indexes in this RDB file; for Redis, "
+              "give --out a regular file, which gets a second one with their commands\n",
+            stderr);
+    }
 }
 
 static int run_export(const struct command_line *line)
@@ -128,16 +173,18 @@ static int run_export(const struct command_line *line)
     const char *out = input->operator.out;
     if (out == NULL || (stat(out, &status) == 0 && S_ISDIR(status.st_mode)))
         subcommand_refuse(line, "name the RDB file with --out FILE");
-    if (strcmp(out, "-") == 0) {
-        if (output_json())
-            subcommand_refuse(line, "--out - and --json both want standard output; leave one out");
-        return export_to(&self, input, STDOUT_FILENO) ? CLI_DONE : CLI_FAILED;
-    }
-    backup_stop_catch(false);
-    if (!export_to_path(&self, input)) return CLI_FAILED;
+    bool is_standard = strcmp(out, "-") == 0;
+    if (is_standard && output_json())
+        subcommand_refuse(line, "--out - and --json both want standard output; leave one out");
+    if (!is_standard) backup_stop_catch(false);
+    bool done = is_standard ? export_to(&self, input, STDOUT_FILENO) : export_to_path(&self, input);
+    if (done && self.indexes.size > 0) note_indexes(&self);
+    buffer_deinit(&self.indexes);
+    if (!done || is_standard) return done ? CLI_DONE : CLI_FAILED;
     if (output_json()) {
-        return result_print(json_pack("{so sI sI}", "file", result_text(out), "keys",
-            (json_int_t)self.keys, "bytes", (json_int_t)self.written));
+        return result_print(json_pack("{so sI sI so*}", "file", result_text(out), "keys",
+            (json_int_t)self.keys, "bytes", (json_int_t)self.written, "index_file",
+            self.has_index_file ? result_text(self.index_file) : NULL));
     }
     printf(
         "%s: %s keys, %s\n", out, figure_of(self.keys).text, cli_bytes((double)self.written).text);
@@ -160,7 +207,8 @@ static const struct option_spec options[] = {NODE_OPTIONS,
 const struct subcommand cli_export = {"export", "write all data as an RDB file for Redis or Valkey",
     run_export, options, sizeof(struct export_input),
     .doc = "Writes the keys and functions of one moment as an RDB file, which Redis 7, Redis 8 and "
-           "Valkey load. Named buckets become the databases that are free. It needs space for a "
-           "copy of the data in TMPDIR.\v"
+           "Valkey load. Named buckets become the databases that are free. The commands that "
+           "create search indexes go to FILE.indexes. It needs space for a copy of the data in "
+           "TMPDIR.\v"
            "Examples:\n"
            "  duramen export --out dump.rdb"};

@@ -154,9 +154,8 @@ static bool take_key(struct loader *loader, const struct rdb_item *item)
         return true;
     }
     if (item->kind == RDB_UNSUPPORTED || item->database >= loader->databases) {
-        struct bytes why = item->kind == RDB_UNSUPPORTED
-            ? item->value
-            : bytes_of_text("the cluster has fewer databases (" DATABASE_ADVICE ")");
+        struct bytes why =
+            item->kind == RDB_UNSUPPORTED ? item->value : bytes_of_text(FEWER_DATABASES_TEXT);
         if (!item->is_last) return true;
         loader->skipped_others += !loader->keeps_expired;
         return load_reject(loader, "key %s in database %llu: %.*s", key_name_of(item->key).text,
@@ -178,6 +177,7 @@ static bool take_item(void *ctx, const struct rdb_item *item)
         loader->expired == 0)
         loader->fingerprint = hash64(hash64(loader->fingerprint, item->key), item->value);
     if (item->begins_slot) loader->has_slot_marks = true;
+    if (item->is_index) return indexes_load(loader, item);
     if (item->has_key) return take_key(loader, item);
     if (item->kind == RDB_UNSUPPORTED) {
         loader->skipped_others++;

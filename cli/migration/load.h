@@ -68,6 +68,7 @@ bool load_is_of_shard(const struct loader *loader);
 void load_deinit(struct loader *loader);
 
 #define DATABASE_ADVICE "raise the setting `databases` on all nodes"
+#define FEWER_DATABASES_TEXT "the cluster has fewer databases (" DATABASE_ADVICE ")"
 
 bool load_use(struct loader *loader, uint64_t bucket);
 /* Reports something that Duramen cannot take. False: that ends the loading. */
@@ -133,6 +134,16 @@ bool libraries_replay(struct loader *loader, const struct write *write, struct c
 bool libraries_parse(struct bytes reply, struct key_set *set);
 /* Returns a library that only the first set has, or NULL. */
 const struct key_entry *libraries_extra(const struct key_set *one, const struct key_set *other);
+
+/* ---- indexes.c ---- */
+
+/* Creates the search index of an RDB file, with its aliases. */
+bool indexes_load(struct loader *loader, const struct rdb_item *item);
+/* Returns whether the command changes the definition or the aliases of an index. */
+bool indexes_have_command(uint32_t argc, const struct bytes *argv);
+/* Appends what replays such a command. */
+bool indexes_replay(struct loader *loader, uint64_t database, uint32_t argc,
+    const struct bytes *argv, struct commands *out);
 
 /* ---- replay.c ---- */
 

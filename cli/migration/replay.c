@@ -35,6 +35,12 @@ static enum err malformed(struct replay *replay)
 static enum err take_write(struct replay *replay, uint32_t argc, const struct bytes *argv)
 {
     struct loader *loader = replay->loader;
+    if (indexes_have_command(argc, argv)) {
+        replay->writes++;
+        loader->commands++;
+        return indexes_replay(loader, replay->database, argc, argv, &replay->unit) ? OK
+                                                                                   : ERR_CLOSED;
+    }
     struct write write = write_of(replay->database, argc, argv);
     bool is_keyless =
         write.command != NULL && command_has(write.command, COMMAND_CATALOG | COMMAND_PUBLISHES);

@@ -162,10 +162,11 @@ docs/JSON.md has the shapes. A command's flags may also stand before its name. *
 	Copies a running Redis or Valkey and follows it; the same command resumes. *follow --promote* opens the buckets for writes.
 
 *export* --out _FILE_ [--for redis-7|redis-8|redis-8.0|valkey]
-	Writes the data of one moment as an RDB file.
+	Writes the data of one moment as an RDB file, and the commands that create its search indexes to _FILE_.indexes.
 
 *verify* _DIR_|_FILE_
-	Checks every checksum of a stopped node's data or of a backup (\- is standard input). Damage is named on standard error.
+	Checks every checksum of a stopped node's data or of a backup (\- is standard input), and compares a node's search indexes with
+	their documents. Damage is named on standard error.
 
 *bench*
 	Puts load on a server, or on a storage engine in process. *--workload own* reads and writes each key under its lease, and

@@ -5,6 +5,7 @@
 #include "exec/call/scratch.h"
 #include "modules/buckets/databases.h"
 #include "modules/migration/migration.h"
+#include "modules/search/search.h"
 #include "types/bloom/bloom.h"
 #include "types/collection/stream.h"
 #include "types/hll.h"
@@ -102,6 +103,23 @@ static bool is_refused_item(const struct call *one, struct bytes reply)
         answer_error_in(reply, &text) && bytes_is_word(text, BLOOM_FULL_TEXT);
 }
 
+bool migration_is_in_effect(struct bytes command, struct bytes error)
+{
+    static const char *const harmless[] = {"index already exists", "unknown index name",
+        "duplicate field in schema", "alias already exists", "alias does not exist"};
+    if (!text_take_prefix(&command, "ft.")) return false;
+    for (size_t i = 0; i < sizeof harmless / sizeof *harmless; i++) {
+        if (text_take_prefix(&error, harmless[i])) return true;
+    }
+    return false;
+}
+
+static bool is_repeated_definition(const struct call *one, struct bytes reply)
+{
+    struct bytes text;
+    return answer_error_in(reply, &text) && migration_is_in_effect(one->argv[0], text);
+}
+
 /* Runs the command at argument *at, and moves that behind it. False: an error is answered. */
 static bool replay(
     struct call *call, const struct bucket_set *locked, uint32_t *at, struct buffer *reply)
@@ -126,7 +144,8 @@ static bool replay(
     call->abort = one.abort;
     call->retry = one.retry;
     if (one.answer.error == ANSWER_SOUND || is_repeated_delete(&one) ||
-        is_refused_item(&one, buffer_view(reply)))
+        is_refused_item(&one, buffer_view(reply)) ||
+        is_repeated_definition(&one, buffer_view(reply)))
         return true;
     struct bytes text = bytes_of_text("out of memory"), key = one.argv[one.argc > 1];
     (void)answer_error_in(buffer_view(reply), &text);
@@ -151,6 +170,10 @@ static struct plan check_lock(struct call *call, uint16_t database, const struct
     /* node_bucket_lock() relies on a committed record */
     if (migration_read(node, NODE_COMMITTED, &committed) != OK || committed.stamp != old->stamp)
         return plan_wait(RETRY_ORDER);
+    if (search_has_index(call->host, bucket)) {
+        return plan_refusef(call, ANSWER_WRONG,
+            "bucket %u has a search index, but must be empty; empty it with FLUSHDB", database);
+    }
     if (node_count(node, NODE_PENDING, SHARED_RANGE, bucket) == 0) return plan_of(PLAN_PASS);
     PLAN_TRY(plan_wait_if(!node_counted_keys(node, bucket), RETRY_TIME));
     return plan_refusef(call, ANSWER_WRONG, "bucket %u is not empty", database);

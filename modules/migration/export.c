@@ -4,12 +4,15 @@
 #include <stdlib.h>
 
 #include "base/text.h"
+#include "cluster/map/map.h"
 #include "modules/leaderless/gossip/record.h"
 #include "modules/leaderless/replica/leaderless.h"
 #include "modules/lua/catalog.h"
 #include "modules/migration/record.h"
 #include "modules/restore/fill.h"
 #include "modules/restore/spool.h"
+#include "modules/search/core/index.h"
+#include "resp/resp.h"
 
 /* A first pass over the keys finds the buckets and features in use; a second one writes. */
 
@@ -25,6 +28,8 @@ struct rdb_export {
     uint32_t types; /* a bit for each type that a key has */
     uint64_t keys[NODE_BUCKETS_MAX];
     uint16_t databases[NODE_BUCKETS_MAX];
+    struct bucket_set indexed; /* the buckets that have a search index */
+    struct buffer commands; /* that create those indexes */
 };
 
 __attribute__((format(printf, 2, 3))) static void note(
@@ -84,6 +89,94 @@ static void take_library(struct rdb_export *self, const struct catalog_library *
                 : config->skips ? "it is left out"
                                 : "only Valkey loads this file");
     }
+}
+
+/* ---- search indexes ---- */
+
+struct spooled_store {
+    struct search_store store; /* first */
+    struct spool *spool;
+};
+
+static enum err get_record(
+    struct collection_store *store, struct bytes key, struct value *value_out)
+{
+    struct collection_store *pages = &((struct spooled_store *)store)->spool->store;
+    return pages->get(pages, key, value_out);
+}
+
+static void write_index(struct rdb_export *self, uint16_t database,
+    const struct catalog_entry *entry, struct arguments arguments)
+{
+    struct buffer definition = {0}, *commands = &self->commands;
+    codec_put_u32(&definition, (uint32_t)arguments.count);
+    resp_array(commands, 2 + arguments.count);
+    resp_bulk(commands, bytes_of_text("FT.CREATE"));
+    resp_bulk(commands, entry->name);
+    for (size_t i = 0; i < arguments.count; i++) {
+        codec_put_text(&definition, arguments.at[i]);
+        resp_bulk(commands, arguments.at[i]);
+    }
+    for (size_t i = 0; i < entry->aliases.count; i++) {
+        codec_put_text(&definition, entry->aliases.at[i]);
+        resp_array(commands, 3);
+        resp_bulk(commands, bytes_of_text("FT.ALIASADD"));
+        resp_bulk(commands, entry->aliases.at[i]);
+        resp_bulk(commands, entry->name);
+    }
+    rdb_file_index(&self->writer, database, entry->name, buffer_view(&definition));
+    if (definition.failed || commands->failed) spool_fail(&self->spool, "out of memory");
+    buffer_deinit(&definition);
+}
+
+static void take_catalog(struct rdb_export *self, struct search *search, uint16_t bucket)
+{
+    struct catalog catalog;
+    char number[8];
+    if (!catalog_load(search, &catalog) || catalog.indexes.count == 0) return;
+    bucket_set_add(&self->indexed, bucket);
+    if (!self->writes) return;
+    (void)snprintf(number, sizeof number, "%u", self->databases[bucket]);
+    resp_array(&self->commands, 2);
+    resp_bulk(&self->commands, bytes_of_text("SELECT"));
+    resp_bulk(&self->commands, bytes_of_text(number));
+    for (size_t i = 0; i < catalog.indexes.count; i++) {
+        const struct index *index = index_open(search, &catalog.indexes.at[i]);
+        if (index == NULL) return;
+        write_index(self, self->databases[bucket], &catalog.indexes.at[i], index->schema.arguments);
+    }
+}
+
+/* They follow the keys, so that an import tells two files apart by their first key. */
+static void take_indexes(struct rdb_export *self)
+{
+    void *spare[2] = {0};
+    for (uint16_t id = 0; id < (uint16_t)NODE_BUCKETS_MAX && spool_failure(&self->spool) == NULL;
+        id++) {
+        const struct source_bucket *bucket = &self->spool.source.buckets[id];
+        const char *only = self->config.bucket;
+        struct search search;
+        struct spooled_store store = {
+            {.parts.get = get_record, .slot = bucket->settings.slot}, &self->spool};
+        uint16_t range = map_slot_range(bucket->settings.slot, self->spool.check.header.ranges);
+        if (!bucket->settings.together || (only != NULL && strcmp(only, bucket->name) != 0) ||
+            bucket->generation > self->spool.source.generations[range])
+            continue;
+        spool_select_pages(
+            &self->spool, range, bucket->settings.layout.flipped ? stored_flip(id) : id);
+        enum err err = ERR_NOMEM;
+        if (search_begin(&search, &store.store, NULL, spare)) {
+            take_catalog(self, &search, id);
+            err = search_error(&search);
+            search_end(&search);
+        }
+        if (err != OK) {
+            spool_fail(&self->spool, "the search indexes of bucket %s cannot be read: %s",
+                bucket->name, err_text(err));
+        }
+    }
+    free(spare[0]);
+    free(spare[1]);
 }
 
 /* ---- the two passes ---- */
@@ -208,6 +301,12 @@ static void take_entry(struct spool *spool, struct backup_entry entry)
 static void run_pass(struct rdb_export *self)
 {
     spool_visit_all(&self->spool, take_entry);
+    take_indexes(self);
+}
+
+static bool is_used(const struct rdb_export *self, size_t bucket)
+{
+    return self->keys[bucket] > 0 || bucket_set_has(&self->indexed, (uint16_t)bucket);
 }
 
 /* Redis has no named buckets, so they get the numbers that are free. */
@@ -218,12 +317,12 @@ static void choose_databases(struct rdb_export *self)
     uint16_t highest = 0;
     for (size_t id = 0; id < NODE_BUCKETS_MAX && self->config.bucket == NULL; id++) {
         const char *name = self->spool.source.buckets[id].name;
-        if (self->keys[id] == 0) continue;
+        if (!is_used(self, id)) continue;
         if (database_of_name(bytes_of_text(name), &self->databases[id])) {
             if (self->databases[id] > highest) highest = self->databases[id];
             continue;
         }
-        while (next < NODE_BUCKETS_NUMBERED && self->keys[next] > 0)
+        while (next < NODE_BUCKETS_NUMBERED && is_used(self, next))
             next++;
         if (next == NODE_BUCKETS_NUMBERED) {
             spool_fail(&self->spool,
@@ -310,6 +409,7 @@ void export_close(struct rdb_export *self)
 {
     if (self == NULL) return;
     spool_deinit(&self->spool);
+    buffer_deinit(&self->commands);
     free(self->spare_work);
     free(self);
 }
@@ -340,4 +440,9 @@ const char *export_finish(struct rdb_export *self, uint64_t *keys_out)
     for (size_t id = 0; id < NODE_BUCKETS_MAX; id++)
         *keys_out += self->keys[id];
     return spool_failure(&self->spool);
+}
+
+struct bytes export_index_commands(const struct rdb_export *self)
+{
+    return buffer_view(&self->commands);
 }

@@ -34,5 +34,8 @@ void export_close(struct rdb_export *self);
 const char *export_add(struct rdb_export *self, struct bytes backup);
 /* Call after the last bytes: writes the file. Data that the target cannot load is refused before the first byte. */
 const char *export_finish(struct rdb_export *self, uint64_t *keys_out);
+/* After that: the commands in RESP that create the search indexes, which only Duramen finds in the file. Empty if there
+ * are none. */
+struct bytes export_index_commands(const struct rdb_export *self);
 
 #endif

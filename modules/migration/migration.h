@@ -14,6 +14,9 @@
 void migration_run_apply(struct call *call);
 /* Returns the row with which MIGRATION APPLY runs a command of a replication stream; NULL: it does not run it. */
 const struct command *migration_resolve(uint32_t argc, const struct bytes *argv);
+/* Returns whether the error of a command on a search index only says that there is nothing to do: the change was made
+ * before, or its index was dropped or left out. */
+bool migration_is_in_effect(struct bytes command, struct bytes error);
 
 /* MIGRATION PIECE key token number piece [expires-ms]
  *

@@ -243,10 +243,15 @@ static void drop_joins(struct spool *spool)
     }
 }
 
+void spool_select_pages(struct spool *spool, uint16_t range, uint16_t bucket)
+{
+    spool->pages = place_of(range, NODE_PART_BUCKETS + bucket);
+}
+
 struct collection *spool_open_collection(struct spool *spool, struct work *work, uint16_t range,
     uint16_t bucket, const struct value *value)
 {
-    spool->pages = place_of(range, NODE_PART_BUCKETS + bucket);
+    spool_select_pages(spool, range, bucket);
     drop_joins(spool);
     work_lift_limits(work);
     return collection_open(work, &spool->store, value);

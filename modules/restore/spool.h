@@ -53,6 +53,8 @@ typedef void spool_visitor(struct spool *spool, struct backup_entry entry);
 void spool_visit(
     struct spool *spool, uint16_t range, uint16_t first, uint16_t last, spool_visitor *visit);
 void spool_visit_all(struct spool *spool, spool_visitor *visit);
+/* Has spool->store read the pages of the bucket with this range and stored number. */
+void spool_select_pages(struct spool *spool, uint16_t range, uint16_t bucket);
 /* As collection_open(), for the value of a key with this range and stored number. Lifts the limits of the work. */
 struct collection *spool_open_collection(struct spool *spool, struct work *work, uint16_t range,
     uint16_t bucket, const struct value *value);

@@ -75,4 +75,16 @@ bool module_write_string(struct rdb_writer *writer, uint64_t size);
 /* Returns the result of rdb_codec.write(). */
 uint16_t module_write_end(struct rdb_writer *writer);
 
+/* ---- search indexes (types/rdb/index_read.c) ---- */
+
+#define INDEX_MODULE_NAME "ft_index0"
+enum { INDEX_VERSION_OLDEST = 23, INDEX_VERSION_NEWEST = 27 };
+/* The metadata field of rdb_file_index(). Its value is: u32 database | text name | definition. */
+#define INDEX_FIELD_NAME "duramen-index"
+
+/* Reads one index of that module's record, and appends the key and the value of its RDB_INDEX. Returns NULL, or why it
+ * has none. After an error of the reader no further index can be read. */
+const char *module_read_index(struct reader *reader, struct work *work, uint16_t version,
+    struct buffer *name_out, struct buffer *definition_out);
+
 #endif

@@ -31,10 +31,13 @@ struct rdb_item {
         RDB_LIBRARY, /* `value` is its source */
         RDB_STRING,
         RDB_PIECE, /* `value` is a piece of a collection, for rdb_open_piece() */
+        /* A search index with the name `key`. `value` is its definition: u32 count | so many texts, which follow the
+         * name in FT.CREATE | a text for each alias. That may be malformed. */
+        RDB_INDEX,
         RDB_UNSUPPORTED, /* `value` says why; earlier pieces of the key get no last one */
     } kind;
     struct bytes key, value;
-    bool has_key;
+    bool has_key, is_index; /* these also say what an RDB_UNSUPPORTED is */
     uint64_t database;
     int64_t expires_ms; /* 0: never */
     int64_t empty_ms; /* of the last piece of a hash: when its last field expires; 0: never */
@@ -100,6 +103,9 @@ void rdb_file_collection(struct rdb_writer *writer, struct collection *collectio
 /* A set of the members that next() takes off `members`. */
 void rdb_file_set(struct rdb_writer *writer, struct bytes members,
     bool (*next)(struct bytes *members, struct bytes *member_out));
+/* Writes an RDB_INDEX between keys, as metadata that Redis and Valkey ignore. */
+void rdb_file_index(
+    struct rdb_writer *writer, uint32_t database, struct bytes name, struct bytes definition);
 void rdb_file_end(struct rdb_writer *writer);
 
 #endif

@@ -624,6 +624,72 @@ static void read_module(struct file *file)
     file->copies = false;
 }
 
+/* ---- search indexes ---- */
+
+/* `fields` are those of the module's record: when it was saved | count | indexes. */
+static void emit_indexes(
+    struct file *file, struct work *work, uint16_t version, struct bytes fields)
+{
+    struct reader reader = {.rest = fields};
+    (void)module_read_unsigned(&reader);
+    uint64_t left = module_read_unsigned(&reader);
+    file->item = (struct rdb_item){.kind = RDB_INDEX, .is_index = true};
+    for (; left > 0 && reader.err == OK && file->err == OK; left--) {
+        file->key.size = file->value.size = 0;
+        const char *why = module_read_index(&reader, work, version, &file->key, &file->value);
+        if (why != NULL) reject(file, "%s", why);
+        emit(file, true);
+        file->unsupported[0] = '\0';
+    }
+    if (left == 0) return;
+    reject(file, "%llu further search indexes cannot be read", (unsigned long long)left);
+}
+
+static void read_module_record(struct file *file)
+{
+    char name[MODULE_NAME_SIZE];
+    uint64_t id = length(file), database = file->item.database;
+    uint16_t version = id % (1 << MODULE_VERSION_BITS);
+    module_name(id, name);
+    if (strcmp(name, INDEX_MODULE_NAME) != 0 || version < INDEX_VERSION_OLDEST ||
+        version > INDEX_VERSION_NEWEST) {
+        skip_module(file, id);
+        return;
+    }
+    buffer_reset(&file->value, READ_SIZE);
+    file->copies = true;
+    for (uint64_t tag; (tag = length(file)) != FIELD_END;)
+        (void)skip_field(file, tag);
+    file->copies = false;
+    if (file->err != OK || file->unsupported[0] != '\0') return;
+    void *spare = NULL;
+    struct buffer fields = file->value;
+    struct work *work = fields.failed ? NULL : work_begin(0, &spare);
+    file->value = (struct buffer){0};
+    buffer_reset(&file->key, READ_SIZE);
+    if (work != NULL) {
+        emit_indexes(file, work, version, buffer_view(&fields));
+        work_end(work, &spare);
+    } else {
+        file->err = ERR_NOMEM;
+    }
+    file->item = (struct rdb_item){.database = database};
+    buffer_deinit(&fields);
+    free(spare);
+}
+
+/* Turns the field that rdb_file_index() has written into its item. */
+static void emit_own_index(struct file *file)
+{
+    struct codec_reader in = {.rest = content_of(&file->value)};
+    struct rdb_item item = {.kind = RDB_INDEX, .is_index = true, .is_last = true};
+    item.database = codec_get_u32(&in);
+    item.key = codec_get_text(&in);
+    item.value = in.rest;
+    expect(file, !in.failed);
+    if (file->err == OK && !file->visit(file->ctx, &item)) file->err = ERR_CLOSED;
+}
+
 /* ---- what only Redis has ---- */
 
 /* count | has a cursor | [cursor] | (index, tag, value)* */
@@ -702,9 +768,13 @@ static void read_record(struct file *file, uint8_t code)
         item->kind = code == OPCODE_FIELD ? RDB_FIELD : RDB_LIBRARY;
         if (code == OPCODE_FIELD) string(file, VALUE_SIZE_MAX, &file->key);
         string(file, value_max(file->input), &file->value);
-        break;
+        if (code != OPCODE_FIELD || file->unsupported[0] != '\0' ||
+            !bytes_is_word(content_of(&file->key), INDEX_FIELD_NAME))
+            break;
+        emit_own_index(file);
+        return;
     case OPCODE_MODULE:
-        skip_module(file, length(file));
+        read_module_record(file);
         if (file->unsupported[0] == '\0') return;
         break;
     case OPCODE_TEMPLATE:

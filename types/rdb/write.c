@@ -163,6 +163,17 @@ void rdb_file_set(struct rdb_writer *writer, struct bytes members,
         writer_string(writer->out, member);
 }
 
+void rdb_file_index(
+    struct rdb_writer *writer, uint32_t database, struct bytes name, struct bytes definition)
+{
+    writer_number(writer->out, OPCODE_FIELD, 1);
+    writer_string(writer->out, bytes_of_text(INDEX_FIELD_NAME));
+    writer_length(writer->out, 2 * sizeof(uint32_t) + name.size + definition.size);
+    codec_put_u32(writer->out, database);
+    codec_put_text(writer->out, name);
+    codec_put_bytes(writer->out, definition);
+}
+
 void rdb_file_end(struct rdb_writer *writer)
 {
     writer_number(writer->out, OPCODE_END, 1);
