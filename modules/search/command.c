@@ -88,10 +88,11 @@ bool search_call_end(struct search_call *running)
 
 void search_call_wait(struct search_call *running)
 {
+    enum { NUDGE_MS = 5 }; /* with 0, the loop would spin while the upkeep cannot run */
     struct call *call = running->call;
     if (!search_call_end(running)) return;
     if (tentative_read_gives_up()) return;
-    search_schedule(call->host, call->bucket, 0);
+    search_schedule(call->host, call->bucket, NUDGE_MS);
     call_retry(call, RETRY_BUILD);
     if (call->execution != NULL) call->execution->awaits = NODE_AWAITS_BUILD;
 }
