@@ -214,6 +214,8 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
     start_history_add(&machine->starts, machine->io.seed | 1);
     machine->release = scenario_program(cluster);
     cluster->upgraded = cluster->upgraded || machine->release != &release_own;
+    bool has_chores =
+        cluster->collectors != NULL || cluster->watchers != NULL || cluster->searchers != NULL;
     struct node_config config = {
         .io = &machine->io,
         .kv = &cluster->kv,
@@ -236,8 +238,7 @@ static enum err open_node(struct machine *machine, struct engine_report *report)
         .release = machine->release,
         .memory = memory_of(cluster),
         .log_bytes_max = LOG_BYTES,
-        .slot_size = cluster->collectors != NULL || cluster->watchers != NULL ? COLLECTING_SLOT_SIZE
-                                                                              : SLOT_SIZE,
+        .slot_size = has_chores ? COLLECTING_SLOT_SIZE : SLOT_SIZE,
         .chunk_puts = CHUNK_PUTS,
         .tiny_runs = machine->io.seed % 8 != 0,
         .entry_bytes = entry_bytes_of(machine),

@@ -81,10 +81,13 @@ static void act(struct actor *actor)
 static void on_reply(struct actor *actor, struct bytes reply)
 {
     const struct regrouper *own = actor->state;
-    struct bytes rest = reply, text;
+    struct bytes rest = reply, text = {0};
     enum answer_error error = command_take_error(&rest, &text);
+    bool has_index = actor->cluster->searchers != NULL &&
+        bytes_have_prefix(text, bytes_of_text("a bucket with a search index cannot be spread"));
     /* a named bucket may be dropped meanwhile, or have another mode */
-    if (error != ANSWER_SOUND && !actor_may_get(error) && own->bucket < NODE_BUCKETS_NUMBERED &&
+    if (error != ANSWER_SOUND && !actor_may_get(error) && !has_index &&
+        own->bucket < NODE_BUCKETS_NUMBERED &&
         actor->cluster->result->faults[SIM_FAULT_ROT_STORE] == 0)
         actor_violation(actor, reply, "no fault explains this error");
     if (error != ANSWER_SOUND || prng_chance(actor->prng, 1, 3)) actor_move(actor);

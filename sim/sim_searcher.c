@@ -29,7 +29,7 @@ enum { PATIENCE_MS = 600, TURNS_PER_CHECK = 200, NAME_SIZE = 12, SCRIPT_WORDS_MA
     "  table.sort(keys)\n"                                                                         \
     "  for _, key in ipairs(keys) do\n"                                                            \
     "    local type = redis.call('type', key).ok\n"                                                \
-    "    if type ~= 'string' then\n"                                                               \
+    "    if type ~= 'string' and type ~= 'none' then\n"                                                               \
     "      documents[#documents + 1] =\n"                                                          \
     "        {key, redis.call(type == 'hash' and 'hgetall' or 'json.get', key)}\n"                 \
     "    end\n"                                                                                    \
