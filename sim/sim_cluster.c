@@ -655,6 +655,8 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
         cluster->restore = restore_new(cluster, &restored);
         workload_pause(cluster->workload, true);
     }
+    /* the common clients would take most of the run's time, and use no index */
+    if (cluster->searchers != NULL) workload_pause(cluster->workload, true);
     /* now and then faults do not wait for the set-up */
     bool impatient = prng_chance(&cluster->prng, 1, 4);
     cluster->chaos = impatient;
@@ -678,6 +680,7 @@ void sim_cluster_run(const struct sim_cluster_options *options, struct sim_clust
     demand_restore(cluster);
     if (cluster->collectors != NULL) collectors_enter(cluster->collectors, COLLECTORS_REST);
     if (cluster->workers != NULL) workers_enter(cluster->workers, WORKERS_SERVE);
+    if (cluster->searchers != NULL) workload_pause(cluster->workload, false);
     demand_writes(cluster);
     run_until_whole(cluster, SIM_CONVERGED_MS, "the cluster is not whole after the faults");
     demand_no_failed_joins(cluster);

@@ -21,7 +21,7 @@
  *   and none of their records may stay. */
 
 enum { SEARCHERS = 4, STEPS_MAX = 12, QUERIES_MAX = 3, INDEXES_WANTED = 3, LISTED_MAX = 16 };
-enum { PATIENCE_MS = 600, TURNS_PER_CHECK = 200, NAME_SIZE = 12, SCRIPT_WORDS_MAX = 256 };
+enum { PATIENCE_MS = 200, TURNS_PER_CHECK = 50, NAME_SIZE = 12, SCRIPT_WORDS_MAX = 256 };
 
 #define CENSUS_FUNCTION                                                                            \
     "local function census()\n"                                                                    \
@@ -716,7 +716,7 @@ static bool finish(struct sim_cluster *cluster, void *state)
 }
 
 const struct actor_kind searchers_kind = {.count = SEARCHERS,
-    .think_ms = 60,
+    .think_ms = 10,
     .open = open_searchers,
     .close = close_searchers,
     .act = act,
