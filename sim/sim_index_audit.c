@@ -25,15 +25,18 @@ static void count_progress(struct index *index, struct index_progress *progress,
     struct seen_index *seen = &progress->by_number[index->number % SEEN_MAX];
     struct segments segments = segments_load(index);
     uint16_t slot = index->search->store->slot;
-    if (seen->seed != index->seed)
-        *seen = (struct seen_index){.seed = index->seed, .last_table = TABLE_SEGMENTS, .slot = slot};
+    if (seen->seed != index->seed) {
+        *seen =
+            (struct seen_index){.seed = index->seed, .last_table = TABLE_SEGMENTS, .slot = slot};
+    }
     counts[SIM_SEEN_INDEX_MOVES] += seen->slot != slot;
     seen->slot = slot;
     if (segments.last_table <= seen->last_table) return;
     counts[SIM_SEEN_SEGMENTS] += segments.last_table - seen->last_table;
-    for (const struct segment *at = segments.at; at < segments.at + segments.count; at++)
+    for (const struct segment *at = segments.at; at < segments.at + segments.count; at++) {
         counts[SIM_SEEN_SEGMENT_MERGES] +=
             at->tree.table > seen->last_table && at->first < seen->flushed_end;
+    }
     seen->last_table = segments.last_table;
     seen->flushed_end = index->state.first_fresh;
 }
@@ -56,8 +59,8 @@ static void audit_machine(struct machine *machine, struct index_progress *progre
         index_check(index, on_found, &audit);
     }
     if (!search_ok(&search)) {
-        sim_cluster_violation(machine->cluster, "m%u cannot read its indexes: %s %s", machine->index,
-            err_name(search_error(&search)), search.error);
+        sim_cluster_violation(machine->cluster, "m%u cannot read its indexes: %s %s",
+            machine->index, err_name(search_error(&search)), search.error);
     }
     search_end(&search);
     engine_read_done(node_engine(machine->node));
@@ -89,7 +92,7 @@ static int find_replicas(
 void index_audit_replicas(struct sim_cluster *cluster)
 {
     struct machine *replicas[MACHINES_MAX];
-    for (uint16_t range = 1; range <= cluster->ranges; range++) {
+    for (uint16_t range = 1; range <= (uint16_t)cluster->ranges; range++) {
         for (int left = find_replicas(cluster, range, replicas); left-- > 0;) {
             if (node_bucket_range(replicas[left]->node, ACTOR_BUCKET) == range)
                 audit_machine(replicas[left], NULL);
@@ -110,7 +113,7 @@ bool index_records_remain(struct sim_cluster *cluster)
 {
     struct machine *replicas[MACHINES_MAX];
     bool is_found = false;
-    for (uint16_t range = 1; range <= cluster->ranges && !is_found; range++) {
+    for (uint16_t range = 1; range <= (uint16_t)cluster->ranges && !is_found; range++) {
         int left = find_replicas(cluster, range, replicas);
         is_found = left < 0;
         while (!is_found && left-- > 0) {

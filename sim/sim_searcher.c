@@ -20,8 +20,8 @@
  * - When the faults have ended, every index must answer, and pass index_check() on every replica. Then all are dropped,
  *   and none of their records may stay. */
 
-enum { SEARCHERS = 4, STEPS_MAX = 12, QUERIES_MAX = 3, INDEXES_WANTED = 3, LISTED_MAX = 16 };
-enum { PATIENCE_MS = 200, TURNS_PER_CHECK = 50, NAME_SIZE = 12, SCRIPT_WORDS_MAX = 256 };
+enum { SEARCHERS = 4, STEPS_MAX = 16, QUERIES_MAX = 6, INDEXES_WANTED = 3, LISTED_MAX = 16 };
+enum { PATIENCE_MS = 200, TURNS_PER_CHECK = 50, NAME_SIZE = 12, SCRIPT_WORDS_MAX = 400 };
 
 #define CENSUS_FUNCTION                                                                            \
     "local function census()\n"                                                                    \
@@ -29,7 +29,7 @@ enum { PATIENCE_MS = 200, TURNS_PER_CHECK = 50, NAME_SIZE = 12, SCRIPT_WORDS_MAX
     "  table.sort(keys)\n"                                                                         \
     "  for _, key in ipairs(keys) do\n"                                                            \
     "    local type = redis.call('type', key).ok\n"                                                \
-    "    if type ~= 'string' and type ~= 'none' then\n"                                                               \
+    "    if type ~= 'string' and type ~= 'none' then\n"                                            \
     "      documents[#documents + 1] =\n"                                                          \
     "        {key, redis.call(type == 'hash' and 'hgetall' or 'json.get', key)}\n"                 \
     "    end\n"                                                                                    \
@@ -62,7 +62,15 @@ struct asked_query {
     struct model_query query;
 };
 
-enum step_kind { STEP_WRITE, STEP_CREATE, STEP_ALTER, STEP_PURGE, STEP_QUERY, STEP_CENSUS };
+enum step_kind {
+    STEP_WRITE,
+    STEP_CREATE,
+    STEP_ALTER,
+    STEP_PURGE,
+    STEP_LIFT_QUOTA,
+    STEP_QUERY,
+    STEP_CENSUS
+};
 
 /* The commands that a searcher has sent together. */
 struct batch {
@@ -264,22 +272,24 @@ static void add_create(struct actor *actor)
         add_step(actor, STEP_CREATE, index));
 }
 
-/* Creates or alters an index, if there is a need. */
-static void add_definition(struct actor *actor)
+/* Creates or alters an index, if there is a need. Returns whether it has. */
+static bool add_definition(struct actor *actor)
 {
     struct searchers *all = actor->state;
     char name[NAME_SIZE];
     if (all->listed_count < INDEXES_WANTED && below(actor, 1 + 3 * all->listed_count) == 0) {
         add_create(actor);
-    } else if (all->listed_count > 0) {
-        uint32_t index = draw_index(actor);
-        struct known_index *known = &all->indexes.at[index];
-        if (known->alter == ALTER_DONE || (known->alter == ALTER_UNSENT && below(actor, 10) > 0))
-            return;
-        known->alter = ALTER_SENT;
-        schema_print(&known->schema, index_name(index, name),
-            known->schema.fields & ~known->first_fields, true, add_step(actor, STEP_ALTER, index));
+        return true;
     }
+    if (all->listed_count == 0) return false;
+    uint32_t index = draw_index(actor);
+    struct known_index *known = &all->indexes.at[index];
+    if (known->alter == ALTER_DONE || (known->alter == ALTER_UNSENT && below(actor, 8) > 0))
+        return false;
+    known->alter = ALTER_SENT;
+    schema_print(&known->schema, index_name(index, name),
+        known->schema.fields & ~known->first_fields, true, add_step(actor, STEP_ALTER, index));
+    return true;
 }
 
 /* A script that writes, perhaps searches, and fails. */
@@ -331,6 +341,7 @@ static void add_transaction(struct actor *actor)
     struct batch *batch = batch_of(actor);
     batch->form = below(actor, 2) == 0 ? FORM_MULTI : FORM_SCRIPT;
     add_writes(actor, below(actor, 4));
+    if (below(actor, 6) == 0) (void)add_definition(actor);
     if (batch->form == FORM_MULTI && below(actor, 3) == 0) add_failure(actor);
     if (below(actor, 3) > 0) {
         add_queries(actor);
@@ -346,15 +357,15 @@ static void add_work(struct actor *actor)
     uint32_t dice = below(actor, 1000);
     if (dice < 2 && regrouper_allows_flush(cluster)) {
         words_add_command(add_step(actor, STEP_WRITE, 0), "FLUSHDB");
-    } else if (dice < 10 && all->listed_count > 1) {
+    } else if (dice < 25 && all->listed_count > 1) {
         words_add_command(add_step(actor, STEP_WRITE, 0), "FT.DROPINDEX i%u", draw_index(actor));
-    } else if (dice < 16 && cluster->regrouper != NULL && regrouper_allows_flush(cluster)) {
+    } else if (dice < 40 && cluster->regrouper != NULL && regrouper_allows_flush(cluster)) {
         add_move(actor);
-    } else if (dice < 30 && cluster->options->seed % 3 == 0) {
+    } else if (dice < 55 && cluster->options->seed % 3 == 0) {
         add_quota(actor);
-    } else if (dice < 80) {
+    } else if (dice < 100) {
         add_failure(actor);
-    } else if (dice < 400) {
+    } else if (dice < 450) {
         add_transaction(actor);
     } else {
         add_writes(actor, 1 + below(actor, 6));
@@ -364,16 +375,22 @@ static void add_work(struct actor *actor)
 static void begin_round(struct actor *actor)
 {
     struct searchers *all = actor->state;
-    batch_of(actor)->round = ++all->round;
+    struct batch *batch = batch_of(actor);
+    batch->round = ++all->round;
     all->has_run_first = all->has_run_write = false;
     all->suspicion[0] = '\0';
     enter(all, PHASE_FIRST_CENSUS, 0);
-    if (all->stage == STAGE_WORK) {
-        add_writes(actor, below(actor, 3));
-        add_definition(actor);
-        add_writes(actor, below(actor, 2));
+    if (all->stage != STAGE_WORK) {
+        add_census(actor, all->round);
+        return;
     }
+    add_writes(actor, below(actor, 3));
+    const struct step *definition = add_definition(actor) ? &batch->steps[batch->count - 1] : NULL;
+    add_writes(actor, below(actor, 2));
     add_census(actor, all->round);
+    /* later queries would seldom meet the backfill of so few keys */
+    for (int i = 0; definition != NULL && i < 2; i++)
+        add_query(actor, definition->number);
 }
 
 static void add_to_round(struct actor *actor)
@@ -432,13 +449,14 @@ static void act(struct actor *actor)
     if (all->stage == STAGE_AUDIT) return;
     /* the last queries may take as long as a backfill */
     if (all->phase != PHASE_WRITE && (is_over || (is_late && all->stage == STAGE_WORK)))
-        enter(all, PHASE_WRITE, all->stage == STAGE_WORK ? 1 + below(actor, 12) : 0);
+        enter(all, PHASE_WRITE, all->stage == STAGE_WORK ? 2 + below(actor, 16) : 0);
     if (all->must_gather) {
-        all->must_gather = false;
+        const struct node *node = actor->cluster->machines[actor->machine].node;
+        all->must_gather = node_bucket_range(node, ACTOR_BUCKET) == 0;
         words_add_command(add_step(actor, STEP_WRITE, 0), "BUCKET SET %d TOGETHER", ACTOR_BUCKET);
     } else if (all->stage == STAGE_LIFT_QUOTA) {
-        words_add_command(
-            add_step(actor, STEP_WRITE, 0), "BUCKET SET %d MAXKEYS 0 MAXBYTES 0", ACTOR_BUCKET);
+        words_add_command(add_step(actor, STEP_LIFT_QUOTA, 0), "BUCKET SET %d MAXKEYS 0 MAXBYTES 0",
+            ACTOR_BUCKET);
     } else if (all->phase != PHASE_WRITE) {
         if (all->batches_left > 0) add_to_round(actor);
     } else if (all->batches_left > 0) {
@@ -564,7 +582,7 @@ static void on_first_census(struct actor *actor, struct bytes reply)
     if (!take_census(actor, buffer_view(&all->first_reply), &all->first)) return;
     if (all->stage == STAGE_QUERY_ALL && all->final_queries >= all->listed_count)
         all->stage = STAGE_AUDIT;
-    enter(all, PHASE_QUERY, all->stage == STAGE_WORK ? 2 + below(actor, SEARCHERS) : 1);
+    enter(all, PHASE_QUERY, all->stage == STAGE_WORK ? SEARCHERS : 1);
     /* at once, while the followers may still lack the write */
     for (int i = 0; i < SEARCHERS && all->stage == STAGE_WORK; i++) {
         if (all->actors[i] == NULL) continue;
@@ -614,6 +632,18 @@ static void on_second_census(struct actor *actor, struct bytes reply)
         sim_cluster_violation(actor->cluster, "%s", all->suspicion);
 }
 
+static void on_write(struct actor *actor, struct step step, struct bytes reply)
+{
+    struct searchers *all = actor->state;
+    bool is_done = reply.at[0] == '+';
+    check_write(actor, reply);
+    if (step.kind == STEP_PURGE) batch_of(actor)->has_purged = is_done;
+    if (step.kind == STEP_ALTER && (is_done || mentions(reply, "Duplicate field")))
+        all->indexes.at[step.number].alter = ALTER_DONE;
+    if (step.kind == STEP_LIFT_QUOTA && is_done && all->stage == STAGE_LIFT_QUOTA)
+        all->stage = STAGE_QUERY_ALL;
+}
+
 static void on_plain_reply(struct actor *actor, struct step step, struct bytes reply)
 {
     struct searchers *all = actor->state;
@@ -629,13 +659,7 @@ static void on_plain_reply(struct actor *actor, struct step step, struct bytes r
             on_second_census(actor, reply);
         }
     } else {
-        check_write(actor, reply);
-        if (step.kind == STEP_PURGE) batch->has_purged = reply.at[0] == '+';
-        if (step.kind == STEP_ALTER && (reply.at[0] == '+' || mentions(reply, "Duplicate field")))
-            all->indexes.at[step.number].alter = ALTER_DONE;
-        if (all->stage == STAGE_LIFT_QUOTA && reply.at[0] == '+' &&
-            mentions(buffer_view(&batch->words), "MAXKEYS"))
-            all->stage = STAGE_QUERY_ALL;
+        on_write(actor, step, reply);
     }
 }
 
@@ -663,7 +687,7 @@ static void on_transaction(struct actor *actor, struct bytes reply)
     }
     for (const struct step *step = batch->steps; step < batch->steps + batch->count; step++) {
         struct bytes part = take_whole(&rest);
-        if (step->kind == STEP_WRITE) check_write(actor, part);
+        if (step->kind < STEP_QUERY) on_write(actor, *step, part);
         if (step->kind == STEP_QUERY) results[step->number] = part;
         if (step->kind != STEP_CENSUS || !take_census(actor, part, &all->latest)) continue;
         for (uint32_t i = 0; i < batch->query_count; i++) {
