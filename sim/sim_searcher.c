@@ -16,6 +16,7 @@
  * - Plain queries, which followers and read phases serve, come in rounds. A searcher writes, and has the leader take a
  *   census. At its reply all searchers query their nodes. If one of them disagrees, a second census follows. The query
  *   was wrong if both are equal and no node has run a write since the first: expiry and eviction only remove.
+ * - An index that a census has listed is in all later ones, unless FT.DROPINDEX or FLUSHDB was sent.
  * - FT.DROPINDEX DD, in the place of such queries, must leave none of the index's documents.
  * - When the faults have ended, every index must answer, and pass index_check() on every replica. Then all are dropped,
  *   and none of their records may stay. */
@@ -54,6 +55,8 @@ struct known_index {
     struct model_schema schema;
     uint32_t first_fields; /* the set that FT.CREATE has; FT.ALTER adds the others */
     enum { ALTER_UNSENT, ALTER_SENT, ALTER_DONE } alter;
+    uint64_t listed_at; /* the number of the first census that had it; 0: none */
+    bool may_be_dropped;
 };
 
 struct asked_query {
@@ -66,6 +69,7 @@ enum step_kind {
     STEP_WRITE,
     STEP_CREATE,
     STEP_ALTER,
+    STEP_FLUSH,
     STEP_PURGE,
     STEP_LIFT_QUOTA,
     STEP_QUERY,
@@ -76,6 +80,7 @@ enum step_kind {
 struct batch {
     enum { FORM_PLAIN, FORM_MULTI, FORM_SCRIPT } form;
     uint32_t round; /* that it belongs to; 0: none */
+    uint64_t censuses; /* so many were received before it was sent */
     struct buffer words;
     uint32_t count, answered, query_count;
     struct step {
@@ -94,6 +99,8 @@ struct searchers {
     struct corpus corpus;
     ARRAY(struct known_index) indexes; /* by the number in their names */
     uint32_t listed[LISTED_MAX], listed_count; /* the indexes that are thought to exist */
+    uint64_t censuses; /* received */
+    uint32_t open_flushes; /* that were sent, and may yet run */
     bool must_gather;
     enum stage stage;
     uint32_t final_queries; /* STAGE_QUERY_ALL: so many have agreed */
@@ -264,6 +271,7 @@ static void add_create(struct actor *actor)
     struct known_index *known = ARRAY_ADD(&all->indexes);
     ASSERT(known != NULL);
     *known = (struct known_index){.schema = schema_draw(actor->prng, &all->corpus)};
+    known->may_be_dropped = all->open_flushes > 0;
     known->first_fields = known->schema.fields & below(actor, 1 << MODEL_FIELDS);
     if (known->first_fields == 0 || below(actor, 3) > 0) known->first_fields = known->schema.fields;
     if (known->first_fields == known->schema.fields) known->alter = ALTER_DONE;
@@ -313,6 +321,24 @@ static void add_failure(struct actor *actor)
     buffer_deinit(&commands);
 }
 
+static void add_drop(struct actor *actor, bool purges)
+{
+    struct searchers *all = actor->state;
+    uint32_t index = draw_index(actor);
+    all->indexes.at[index].may_be_dropped = true;
+    words_add_command(add_step(actor, purges ? STEP_PURGE : STEP_WRITE, index),
+        "FT.DROPINDEX i%u%s", index, purges ? " DD" : "");
+}
+
+static void add_flush(struct actor *actor)
+{
+    struct searchers *all = actor->state;
+    all->open_flushes++;
+    for (size_t i = 0; i < all->indexes.count; i++)
+        all->indexes.at[i].may_be_dropped = true;
+    words_add_command(add_step(actor, STEP_FLUSH, 0), "FLUSHDB");
+}
+
 static void add_quota(struct actor *actor)
 {
     static const char *const policies[] = {
@@ -356,9 +382,9 @@ static void add_work(struct actor *actor)
     const struct sim_cluster *cluster = actor->cluster;
     uint32_t dice = below(actor, 1000);
     if (dice < 2 && regrouper_allows_flush(cluster)) {
-        words_add_command(add_step(actor, STEP_WRITE, 0), "FLUSHDB");
+        add_flush(actor);
     } else if (dice < 25 && all->listed_count > 1) {
-        words_add_command(add_step(actor, STEP_WRITE, 0), "FT.DROPINDEX i%u", draw_index(actor));
+        add_drop(actor, false);
     } else if (dice < 40 && cluster->regrouper != NULL && regrouper_allows_flush(cluster)) {
         add_move(actor);
     } else if (dice < 55 && cluster->options->seed % 3 == 0) {
@@ -405,10 +431,7 @@ static void add_to_round(struct actor *actor)
             add_query(actor, all->listed[all->final_queries]);
     } else if (all->listed_count > 0 &&
         (all->stage == STAGE_DROP_ALL || (all->listed_count > 1 && below(actor, 150) == 0))) {
-        uint32_t index = draw_index(actor);
-        bool purges = all->stage == STAGE_WORK || below(actor, 4) == 0;
-        words_add_command(add_step(actor, purges ? STEP_PURGE : STEP_WRITE, index),
-            "FT.DROPINDEX i%u%s", index, purges ? " DD" : "");
+        add_drop(actor, all->stage == STAGE_WORK || below(actor, 4) == 0);
         add_census(actor, 0);
         enter(all, PHASE_SECOND_CENSUS, 0);
     } else if (all->stage == STAGE_WORK) {
@@ -445,7 +468,7 @@ static void act(struct actor *actor)
     bool is_over = all->batches_left == 0 && !actors_wait(actor->cluster, &searchers_kind);
     all->actors[actor->which] = actor;
     buffer_reset(&batch->words, SIZE_MAX);
-    *batch = (struct batch){.words = batch->words};
+    *batch = (struct batch){.censuses = all->censuses, .words = batch->words};
     if (all->stage == STAGE_AUDIT) return;
     /* the last queries may take as long as a backfill */
     if (all->phase != PHASE_WRITE && (is_over || (is_late && all->stage == STAGE_WORK)))
@@ -571,6 +594,15 @@ static bool take_census(struct actor *actor, struct bytes reply, struct census *
         return false;
     }
     all->listed_count = list_indexes(census_out, all->listed);
+    all->censuses++;
+    for (uint32_t i = 0; i < all->indexes.count; i++) {
+        struct known_index *known = &all->indexes.at[i];
+        if (known->may_be_dropped) continue;
+        bool is_listed = has_index(census_out, i);
+        if (is_listed && known->listed_at == 0) known->listed_at = all->censuses;
+        if (!is_listed && known->listed_at != 0 && known->listed_at <= batch_of(actor)->censuses)
+            sim_cluster_violation(actor->cluster, "the index i%u is gone", i);
+    }
     return true;
 }
 
@@ -637,6 +669,7 @@ static void on_write(struct actor *actor, struct step step, struct bytes reply)
     struct searchers *all = actor->state;
     bool is_done = reply.at[0] == '+';
     check_write(actor, reply);
+    if (step.kind == STEP_FLUSH) all->open_flushes -= is_done;
     if (step.kind == STEP_PURGE) batch_of(actor)->has_purged = is_done;
     if (step.kind == STEP_ALTER && (is_done || mentions(reply, "Duplicate field")))
         all->indexes.at[step.number].alter = ALTER_DONE;
