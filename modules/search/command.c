@@ -251,12 +251,14 @@ void answer_name(struct answer *answer, struct bytes name)
 
 /* ---- the table ---- */
 
-/* This node may not have heard yet that the bucket is gathered. */
+/* The leader of a gathered bucket has its catalog. A spread bucket has none, but this node may not have heard yet that
+ * the bucket is gathered. */
 static struct plan route_list(struct call *call)
 {
-    return plan_wait_if(!node_alone(call->node) && node_bucket_range(call->node, call->bucket) == 0 &&
-            !exec_hooks.confirm_spread(call),
-        RETRY_METADATA);
+    if (node_alone(call->node)) return plan_of(PLAN_PASS);
+    call->range = node_bucket_range(call->node, call->bucket);
+    if (call->range == 0) return plan_wait_if(!exec_hooks.confirm_spread(call), RETRY_METADATA);
+    return plan_of(node_serves(call->node, call->range) ? PLAN_RUN : PLAN_FORWARD);
 }
 
 static const struct command_hooks list_hooks = {.route = route_list};
