@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "modules/search/core/postings.h"
 #include "modules/search/core/vector_records.h"
 
 /* Each clause gets a matcher, which is given a window's candidates and keeps those that it matches. The children of an
@@ -284,7 +285,8 @@ void match_all(struct index *index, const struct query_options *options, const s
     struct bitmap in_use;
     build(&matching, root, &matcher);
     prepare(&matching, &matcher, index->state.documents, matching.wants_scores ? NEEDS_SCORES : 0);
-    double *scores = matching.has_scores ? work_take(search->work, WINDOW * sizeof *scores) : NULL;
+    bool divides = wants_scores && options->scorer == SCORER_TFIDF;
+    double *scores = matching.has_scores || divides ? work_take(search->work, WINDOW * sizeof *scores) : NULL;
     for (bool goes_on = true; goes_on && search_ok(search); matching.window++) {
         matching.window = numbers_next_window(index, next_window(&matcher, matching.window));
         if (matching.window == NO_WINDOW) return;
@@ -293,8 +295,10 @@ void match_all(struct index *index, const struct query_options *options, const s
         match(&matching, &matcher, &in_use);
         scratch_release(search, mark);
         if (!search_ok(search) || bitmap_next(&matcher.matches, 0) == WINDOW) continue;
-        for (uint32_t offset = 0; scores != NULL && (offset = bitmap_next(&matcher.matches, offset)) < WINDOW; offset++)
-            scores[offset] = index->schema.score * score_of(&matching, &matcher, offset);
+        for (uint32_t offset = 0; scores != NULL && (offset = bitmap_next(&matcher.matches, offset)) < WINDOW; offset++) {
+            scores[offset] = index->schema.score * (matching.has_scores ? score_of(&matching, &matcher, offset) : 1);
+            if (divides) scores[offset] /= words_highest_frequency(index, matching.window * WINDOW + offset);
+        }
         goes_on = each(ctx, matching.window, &matcher.matches, scores);
     }
 }

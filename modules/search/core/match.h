@@ -52,7 +52,7 @@ void word_matcher_match(struct word_matcher *matcher, uint64_t window,
     const struct bitmap *candidates, struct bitmap *matches_out);
 /* These are about a match in the last window. */
 double word_matcher_score(const struct word_matcher *matcher, uint32_t offset);
-/* Sorted; those in different fields are far apart. They are in search->scratch. */
+/* Sorted, and in search->scratch. */
 struct positions {
     uint64_t *at;
     size_t count, capacity;

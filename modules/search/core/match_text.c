@@ -8,7 +8,7 @@
  * chunks from all segments, and one chunk for each term in the fresh documents. Only chunks that overlap the window are
  * in memory. */
 
-enum { SIZE_CLASSES = 32, POSITION_BITS = 48, FIELD_SHIFT = 40 };
+enum { SIZE_CLASSES = 32, POSITION_BITS = 48 };
 
 struct text_reader {
     struct index *index;
@@ -317,7 +317,7 @@ static void take_posting(struct word_matcher *matcher, const struct open_chunk *
         frequency += reader->weights[occurrence.field];
         if (matcher->wants_positions && WORK_ROOM(reader->index->search->scratch, &matcher->positions, 1)) {
             matcher->positions.at[matcher->positions.count++] =
-                offset << POSITION_BITS | (uint64_t)occurrence.field << FIELD_SHIFT | occurrence.position;
+                offset << POSITION_BITS | occurrence.position;
         }
     }
     if (!counts) return;
@@ -400,8 +400,8 @@ void word_matcher_want_scores(struct word_matcher *matcher)
         matcher->chunks.count = 0;
         return;
     }
-    matcher->idf = reader->options->scorer == SCORER_TFIDF ? log2(1 + reader->documents / count)
-                                                           : log(1 + (reader->documents - count + 0.5) / (count + 0.5));
+    matcher->idf = reader->options->scorer != SCORER_BM25 ? log2(1 + reader->documents / count)
+                                                          : log(1 + (reader->documents - count + 0.5) / (count + 0.5));
     if (reader->lengths == NULL) reader->lengths = work_take(work, WINDOW * sizeof *reader->lengths);
     matcher->frequencies = work_take(work, WINDOW * sizeof *matcher->frequencies);
 }
@@ -412,6 +412,9 @@ double word_matcher_score(const struct word_matcher *matcher, uint32_t offset)
     const struct text_reader *reader = matcher->reader;
     double frequency = matcher->frequencies[offset], length = reader->lengths[offset];
     if (reader->options->scorer == SCORER_DISMAX) return frequency;
-    if (reader->options->scorer == SCORER_TFIDF) return matcher->idf * frequency / length;
+    if (reader->options->scorer == SCORER_OLD_BM25) /* Redis' first one: no length, and k1 as a float */
+        return matcher->idf * frequency / (frequency + (double)(float)k1 * (0.5 + 0.5 * reader->mean_length));
+    if (reader->options->scorer == SCORER_TFIDF) return matcher->idf * frequency;
+    if (reader->options->scorer == SCORER_TFIDF_DOCNORM) return matcher->idf * frequency / length;
     return matcher->idf * frequency * (k1 + 1) / (frequency + k1 * (1 - b + b * length / reader->mean_length));
 }

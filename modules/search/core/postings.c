@@ -1,10 +1,13 @@
 #include "modules/search/core/postings.h"
 
 #include <math.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 
-enum { VALUE_GAP = 100 }; /* positions between two values of a field, so that no phrase spans them */
+/* Unused positions between two values of a field, and between two fields. No phrase spans either. As in Redis, a slop
+ * reaches from one field into the next. */
+enum { VALUE_GAP = 100, FIELD_GAP = 1 };
 
 /* Writes the words of a text, each behind its size. Returns their end. */
 static uint8_t *put_words(const struct schema *schema, struct bytes text, uint8_t *at, uint64_t *count_out)
@@ -68,8 +71,47 @@ void word_reader_skip_gap(struct word_reader *reader)
         reader->rest.size = 0;
         return;
     }
-    reader->position = field == reader->field ? reader->position + VALUE_GAP : 0;
+    reader->position += field == reader->field ? VALUE_GAP : FIELD_GAP;
     reader->field = (uint8_t)field;
+}
+
+struct weighted_word {
+    struct bytes word;
+    double weight;
+};
+
+static int by_word(const void *left, const void *right)
+{
+    return bytes_compare(
+        ((const struct weighted_word *)left)->word, ((const struct weighted_word *)right)->word);
+}
+
+double words_highest_frequency(struct index *index, uint64_t number)
+{
+    struct search *search = index->search;
+    struct scratch_mark mark = scratch_mark(search);
+    struct document_record record;
+    struct extract extract = {};
+    ARRAY(struct weighted_word) words = {};
+    double weights[TEXT_FIELDS_MAX], highest = 1, frequency = 0;
+    uint32_t length;
+    if (index->schema.text_fields > 0 && document_record_get(index, number, &record))
+        extract = extract_document(index, record.key);
+    for (size_t i = 0; i < extract.contents.count; i++) {
+        const struct field *field = extract.contents.at[i].field;
+        if (field->type == FIELD_TEXT) weights[field->text_number] = field->weight;
+    }
+    struct word_reader reader = word_reader_of(search, words_encode(index, &extract, &length));
+    while (word_reader_next(&reader) && search_spend(search, 2) && WORK_ROOM(search->scratch, &words, 1))
+        words.at[words.count++] = (struct weighted_word){reader.word, weights[reader.field]};
+    if (words.count > 0) qsort(words.at, words.count, sizeof *words.at, by_word);
+    for (size_t i = 0; i < words.count; i++) {
+        if (i > 0 && !bytes_equal(words.at[i - 1].word, words.at[i].word)) frequency = 0;
+        frequency += words.at[i].weight;
+        highest = fmax(highest, frequency);
+    }
+    scratch_release(search, mark);
+    return highest;
 }
 
 struct bytes stem_term(

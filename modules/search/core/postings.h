@@ -13,6 +13,9 @@ enum { STEM_MARK = 1 };
 
 /* Returns the record for TABLE_FRESH in search->scratch, with no bytes if the document has no words. */
 struct bytes words_encode(struct index *index, const struct extract *extract, uint32_t *length_out);
+/* Returns how often the document has its most frequent word, by the weights of the fields; at least 1. Only TFIDF needs
+ * this, so it is not stored, and the document is read. */
+double words_highest_frequency(struct index *index, uint64_t number);
 
 struct word_reader {
     struct search *search;
@@ -21,7 +24,7 @@ struct word_reader {
     /* The word that was read last: */
     struct bytes word;
     uint8_t field; /* its text_number */
-    uint32_t position; /* from 1 in each field */
+    uint32_t position; /* in the document, from 1 */
 };
 
 struct word_reader word_reader_of(struct search *search, struct bytes record);

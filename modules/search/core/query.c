@@ -265,8 +265,8 @@ static enum scorer parse_scorer(struct arguments *arguments)
     static const struct {
         const char *name;
         enum scorer scorer;
-    } scorers[] = {{"bm25", SCORER_BM25}, {"bm25std", SCORER_BM25}, {"tfidf", SCORER_TFIDF},
-        {"tfidf.docnorm", SCORER_TFIDF}, {"dismax", SCORER_DISMAX}, {"docscore", SCORER_DOCSCORE}};
+    } scorers[] = {{"bm25", SCORER_OLD_BM25}, {"bm25std", SCORER_BM25}, {"tfidf", SCORER_TFIDF},
+        {"tfidf.docnorm", SCORER_TFIDF_DOCNORM}, {"dismax", SCORER_DISMAX}, {"docscore", SCORER_DOCSCORE}};
     struct bytes name = arguments_text(arguments, "SCORER");
     for (size_t i = 0; i < sizeof scorers / sizeof *scorers; i++) {
         if (bytes_is_word(name, scorers[i].name)) return scorers[i].scorer;

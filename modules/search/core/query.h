@@ -67,7 +67,7 @@ struct clause {
         };
         struct { /* CLAUSE_WORD, CLAUSE_TAG */
             struct pattern pattern;
-            [[gnu::packed]] text_mask fields; /* CLAUSE_WORD; a work aligns its memory only to 8 */
+            text_mask fields; /* CLAUSE_WORD */
             bool is_stemmed; /* an exact word also matches others with its stem */
         };
         struct { /* CLAUSE_NUMERIC: both bounds are included */
@@ -82,7 +82,7 @@ struct clause {
 };
 
 /* The options that FT.SEARCH and FT.AGGREGATE share. */
-enum scorer { SCORER_BM25, SCORER_TFIDF, SCORER_DISMAX, SCORER_DOCSCORE };
+enum scorer { SCORER_BM25, SCORER_OLD_BM25, SCORER_TFIDF, SCORER_TFIDF_DOCNORM, SCORER_DISMAX, SCORER_DOCSCORE };
 struct query_options {
     uint32_t dialect; /* 1 to 4; the grammar of 2 serves 3 and 4 too */
     struct arguments parameters; /* names and values in turn */
