@@ -15,10 +15,28 @@ TEST_LABELS = ["long"]
 
 SUITE = os.path.join(os.path.dirname(DURAMEN), "redis-py-suite")
 PYTHON = "/usr/bin/python3"
-LEAST_PASSED = 1
+LEAST_PASSED = 49
 
 # These run too, and must fail with an error that refuses the feature by this name.
 REFUSED = {
+    "test_auto_complete": "FT.SUGADD",
+    "test_client": "FT.DEL",  # its last step
+    "test_dialect": "FT.EXPLAIN",
+    "test_dialect_config": "FT.CONFIG",
+    "test_dict_operations": "FT.DICTADD",
+    "test_explain": "FT.EXPLAIN",
+    "test_geoshape": "GEOSHAPE",
+    "test_geoshapes_query_contains_and_within": "GEOSHAPE",
+    "test_geoshapes_query_intersects_and_disjoint": "GEOSHAPE",
+    "test_get": "FT.MGET",
+    "test_index_definition": "LANGUAGE_FIELD",
+    "test_phonetic_matcher": "PHONETIC",
+    "test_profile_with_coordinator": "FT.PROFILE",
+    "test_scorer_with_new_default_scorer": "SCORER HAMMING",  # its last step
+    "test_spell_check": "FT.SPELLCHECK",
+    "test_summarize": "SUMMARIZE",
+    "test_syndump": "FT.SYNUPDATE",
+    "test_synupdate": "FT.SYNUPDATE",
 }
 
 
@@ -39,7 +57,7 @@ def check_suite(protocol: int) -> None:
             print(name, "skips itself:", skipped.get("message"))
         elif name not in REFUSED and not failure:
             passed += 1
-        elif name in REFUSED and re.search("does not support .*" + re.escape(REFUSED[name]), failure, re.I):
+        elif name in REFUSED and re.search(r"(does not support |unknown command \\?')" + re.escape(REFUSED[name]), failure, re.I):
             refused += 1
         else:
             wrong.append(f"{name}: {failure or 'passes, but is listed as refused'}")
