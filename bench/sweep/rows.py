@@ -25,6 +25,8 @@ EXEMPT = {
     "duramen.once": "Valkey has nothing like it; it wraps a command that has a row",
     "duramen.page": "Valkey has nothing like it; it walks the keys as SCAN does",
     "duramen.watch": "Valkey has no changefeeds",
+    **dict.fromkeys((f"ft.{name}" for name in "_list aggregate aliasadd aliasdel aliasupdate alter create cursor drop dropindex info "
+                     "search tagvals".split()), "no packaged server has them; the suite peers measures search"),
     "job": "Valkey has no jobs; the suite cluster measures them",
     "migration": "internal to `duramen import`, which the suite peers measures",
     **dict.fromkeys(("fence", "own", "own.check", "own.info", "own.release", "own.renew"),

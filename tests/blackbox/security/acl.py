@@ -124,7 +124,7 @@ def test_categories():
             check({word[1:] for word in info[6]} == categories, "COMMAND INFO differs from ACL CAT", name)
             check(len(categories & {"fast", "slow"}) == 1, "is fast or slow", name, categories)
             check("admin" not in categories or "dangerous" in categories, "-@dangerous must forbid it", name)
-            like_redis = name == b"exec" or name.startswith(b"script|")
+            like_redis = name == b"exec" or name.startswith((b"script|", b"ft.cursor|"))
             check("write" not in info[2] or "write" in categories or like_redis, "-@write must forbid it", name)
     if not has_redis():
         skip("no redis-server 7.0 is installed")
