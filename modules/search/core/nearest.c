@@ -22,14 +22,18 @@ struct nearest {
     struct radix_item *bounds;
 };
 
+static double farthest(const struct nearest *nearest)
+{
+    return top_is_full(&nearest->top) ? -nearest->top.list.at[0].score : INFINITY;
+}
+
 static void compare(struct nearest *nearest, const uint64_t *numbers, size_t count)
 {
-    struct index *index = nearest->index;
-    records_prefetch(index->search, index_record(index, TABLE_VECTORS + nearest->query->field->number, 0), numbers, count);
+    double distances[READ_TOGETHER];
+    vectors_distances(nearest->index, nearest->query, numbers, count, distances);
     for (size_t i = 0; i < count; i++) {
-        double distance;
-        if (vectors_distance(index, nearest->query, numbers[i], &distance))
-            top_offer(&nearest->top, &(struct ranked){.number = numbers[i], .score = -distance});
+        if (distances[i] <= farthest(nearest)) /* not for NaN */
+            top_offer(&nearest->top, &(struct ranked){.number = numbers[i], .score = -distances[i]});
     }
 }
 
@@ -47,11 +51,6 @@ static void compare_window(struct nearest *nearest, uint64_t window, const struc
 }
 
 /* ---- with codes ---- */
-
-static double farthest(const struct nearest *nearest)
-{
-    return top_is_full(&nearest->top) ? -nearest->top.list.at[0].score : INFINITY;
-}
 
 static void compare_collected(struct nearest *nearest)
 {

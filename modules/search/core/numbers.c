@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/bits.h"
 #include "base/check.h"
 
 /* A number below next_number is in use unless it was given up, so a new document writes nothing here. A window with
@@ -10,11 +11,7 @@
 
 uint32_t bitmap_count(const struct bitmap *bitmap)
 {
-    uint32_t count = 0;
-    for (size_t i = 0; i < WINDOW_WORDS; i++) {
-        if (bitmap->words[i] != 0) count += (uint32_t)__builtin_popcountll(bitmap->words[i]);
-    }
-    return count;
+    return (uint32_t)bits_count(bytes_of(bitmap, sizeof *bitmap));
 }
 
 void bitmap_and(struct bitmap *bitmap, const struct bitmap *other)

@@ -1,5 +1,8 @@
 #include "modules/search/core/vector_records.h"
 
+#include <math.h>
+
+#include "base/prefetch.h"
 #include "storage/patch.h"
 
 enum { BYTES_PER_STEP = 512 };
@@ -84,21 +87,48 @@ void vectors_remove(struct index *index, uint64_t number)
     }
 }
 
+/* Returns no bytes if the document has no vector. */
+static struct bytes read_vectors(struct index *index, const struct field *field, uint64_t number)
+{
+    struct search *search = index->search;
+    struct value record;
+    bool found = record_read(search, index_record(index, TABLE_VECTORS + field->number, number), &record) &&
+        search_expect(search, record.bytes.size > 0 && record.bytes.size % vector_stored_size(&field->vector) == 0) &&
+        search_spend(search, record.bytes.size / BYTES_PER_STEP);
+    return found ? record.bytes : bytes_of("", 0);
+}
+
+static double least_distance(const struct vector_query *query, struct bytes vectors)
+{
+    const struct vector_type *type = &query->field->vector;
+    double least = NAN;
+    for (size_t at = 0, size = vector_stored_size(type); at < vectors.size; at += size) {
+        double distance = vector_distance(type, query->vector, vectors.at + at);
+        if (at == 0 || distance < least) least = distance;
+    }
+    return least;
+}
+
+void vectors_distances(struct index *index, const struct vector_query *query, const uint64_t *numbers,
+    size_t count, double *distances_out)
+{
+    enum { PREFETCHED_MAX = 4096 }; /* the processor's own prefetcher follows longer ones */
+    struct scratch_mark mark = scratch_mark(index->search);
+    struct bytes before = {0};
+    records_prefetch(index->search, index_record(index, TABLE_VECTORS + query->field->number, 0), numbers, count);
+    /* each vector comes from memory while the one before is compared, and the next is looked up */
+    for (size_t i = 0; i <= count; i++) {
+        struct bytes vectors = i < count ? read_vectors(index, query->field, numbers[i]) : (struct bytes){0};
+        if (vectors.size > 0) prefetch_bytes(vectors.at, vectors.size < PREFETCHED_MAX ? vectors.size : PREFETCHED_MAX);
+        if (i > 0) distances_out[i - 1] = least_distance(query, before);
+        before = vectors;
+    }
+    scratch_release(index->search, mark);
+}
+
 bool vectors_distance(
     struct index *index, const struct vector_query *query, uint64_t number, double *distance_out)
 {
-    struct search *search = index->search;
-    const struct vector_type *type = &query->field->vector;
-    size_t size = vector_stored_size(type);
-    struct scratch_mark mark = scratch_mark(search);
-    struct value record;
-    bool found = record_read(search, index_record(index, TABLE_VECTORS + query->field->number, number), &record) &&
-        search_expect(search, record.bytes.size > 0 && record.bytes.size % size == 0) &&
-        search_spend(search, record.bytes.size / BYTES_PER_STEP);
-    for (size_t at = 0; found && at < record.bytes.size; at += size) {
-        double distance = vector_distance(type, query->vector, record.bytes.at + at);
-        if (at == 0 || distance < *distance_out) *distance_out = distance;
-    }
-    scratch_release(search, mark);
-    return found;
+    vectors_distances(index, query, &number, 1, distance_out);
+    return !isnan(*distance_out);
 }
