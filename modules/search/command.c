@@ -88,10 +88,11 @@ bool search_call_end(struct search_call *running)
 
 void search_call_wait(struct search_call *running)
 {
+    enum { NUDGE_MS = 5 }; /* with 0, the loop would spin while the upkeep cannot run */
     struct call *call = running->call;
     if (!search_call_end(running)) return;
     if (tentative_read_gives_up()) return;
-    search_schedule(call->host, call->bucket, 0);
+    search_schedule(call->host, call->bucket, NUDGE_MS);
     call_retry(call, RETRY_BUILD);
     if (call->execution != NULL) call->execution->awaits = NODE_AWAITS_BUILD;
 }
@@ -274,7 +275,7 @@ static const struct command_hooks list_hooks = {.route = route_list};
 const struct command commands_search[] = {
     {"ft.create", -5, WRITES, run_create_index,
         "index [ON (HASH|JSON)] [PREFIX count prefix...] [FILTER expression] [LANGUAGE language] "
-        "[SCORE score] [STOPWORDS count [word...]] [SKIPINITIALSCAN] SCHEMA definition...",
+        "[SCORE score] [STOPWORDS count word...] [SKIPINITIALSCAN] SCHEMA definition...",
         "8.0.0", "O(N) for N keys with the prefixes, in the background",
         "Create an index of hashes or JSON documents", .kind = KIND_INDEX},
     {"ft.alter", -5, WRITES, run_alter_index, "index [SKIPINITIALSCAN] SCHEMA ADD definition...", "8.0.0",

@@ -23,7 +23,7 @@ STORE = "wal storage storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
 TYPES = "types types/collection/collection.h types/collection/stream.h types/collection/paged_string.h "
-NODE_API = "".join("cluster/node/%s.h " % name for name in "node bucket level membership read request txn".split())
+NODE_API = "".join("cluster/node/%s.h " % name for name in "node bucket level marks membership read request txn".split())
 CALL = STORE + TYPES + NODE_API + "resp exec/wire cluster/node/past.h cluster/node/chore.h " \
     "cluster/node/whole_values.h " \
     "cluster/node/prefetch.h cluster/node/keepalive.h cluster/node/read_index.h " \
@@ -59,7 +59,8 @@ FOLDERS = {
     "modules/leaderless/quorum": "modules/leaderless/gossip/record.h",
     "modules/lua/sandbox": "resp types",
     "modules/pubsub/core": "resp exec/wire",
-    "modules/search/core": TYPES + "resp types/json types/collection/form.h types/collection/internal.h storage/value_arena.h storage/index_id.h",
+    "modules/search/core": TYPES + "resp types/json types/collection/form.h types/collection/internal.h "
+                           "types/collection/sortable.h storage/value_arena.h storage/index_id.h storage/patch.h",
     "modules/search": EXEC + ACL + "modules/search/core types/json",
     "modules/quota/ledger": "exec/wire cluster/map/bucket_record.h",
     "cluster/raft": "",
@@ -77,12 +78,14 @@ FOLDERS = {
     "modules/directory": EXEC + "modules/directory/own/own.h modules/directory/own/record.h",
     "modules/leaderless/replica": STORE + NODE_API + "exec/wire modules/leaderless/gossip modules/leaderless/quorum",
     "modules/leaderless": EXEC + "modules/leaderless/gossip modules/leaderless/replica/leaderless.h",
-    "modules/buckets": EXEC + ACL + "cluster/map/map.h modules/directory modules/quota",
+    "modules/buckets": EXEC + ACL + "cluster/map/map.h modules/directory modules/quota modules/search/search.h",
     "modules/changefeed": EXEC + ACL,
     "modules/jobs": EXEC + ACL + "modules/jobs/language modules/directory modules/quota",
     "modules/lua": EXEC + ACL + "types/rdb/rdb.h modules/lua/sandbox/script.h",
-    "modules/restore": MODULES + "types/collection/check.h cluster/map/map.h cluster/map/members.h",
-    "modules/migration": MODULES + "types/rdb/file.h types/rdb/rdb.h types/bloom/bloom.h",
+    "modules/restore": MODULES + "types/collection/check.h cluster/map/map.h cluster/map/members.h "
+    "modules/search/core",
+    "modules/migration": MODULES + "types/rdb/file.h types/rdb/rdb.h types/bloom/bloom.h modules/search/core "
+    "cluster/map/map.h",
     "commands": MODULES + "types/rdb/rdb.h types/bloom/bloom.h types/json modules/migration",
     "web": "",
     "sim": NODE + MODULES + "commands modules/search/store.h modules/search/core/segments.h",
@@ -99,7 +102,7 @@ FOLDERS = {
     "cli/client": CLI,
     "cli/admin": CLI,
     "cli/backup": CLI,
-    "cli/migration": CLI + "cli/backup types/rdb/file.h types/json/digest.h",
+    "cli/migration": CLI + "cli/backup types/rdb/file.h types/json/digest.h modules/search/core",
     "cli/top": CLI + "cli/admin",
     "cli": CLI + "cli/client cli/admin cli/backup cli/top bench/bench.h sim/sim.h",
 }
@@ -197,6 +200,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
 NAMES_ELSEWHERE = set(
     "COOP_TASKRUN MSG_PEEK SINGLE_ISSUER nng_stream nni_aio_begin submit_and_wait_timeout "  # the system's, libraries'
     "--cascade --grace-period --no-save --pipe "  # flags of other programs
+    "HYBRID PROFILE LANGUAGE_FIELD SCORE_FIELD "  # of Redis' search
     "size_max snake_case x_internal.h x_internal".split()  # examples of docs/STYLE.md
 )
 
