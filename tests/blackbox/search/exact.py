@@ -16,18 +16,18 @@ from lib import Client, ConnectionLost, Node, RespError, check, eventually, labe
 
 CREATE = "FT.CREATE i PREFIX 1 d: SCHEMA t TEXT g TAG n NUMERIC".split()
 QUERIES = {
-    "*": lambda fields: True,
-    "w1": lambda fields: b"w1" in fields.get(b"t", b"").split(),
-    "@g:{g0}": lambda fields: fields.get(b"g") == b"g0",
-    "@n:[2 5]": lambda fields: 2 <= int(fields.get(b"n", 0)) <= 5,
-    "-common": lambda fields: b"t" not in fields,
+    "*": lambda text, tag, number: True,
+    "w1": lambda text, tag, number: b"w1" in (text or b"").split(),
+    "@g:{g0}": lambda text, tag, number: tag == b"g0",
+    "@n:[2 5]": lambda text, tag, number: 2 <= int(number or 0) <= 5,
+    "-common": lambda text, tag, number: text is None,
 }
-# Returns all hashes with the prefix, and the results of the queries, as of one moment.
+# Returns the fields of all hashes with the prefix, and the results of the queries, as of one moment.
 SNAPSHOT = """#!lua flags=no-writes
 local hashes, results = {}, {}
 for i, query in ipairs(ARGV) do results[i] = redis.call('FT.SEARCH', 'i', query, 'NOCONTENT', 'LIMIT', 0, 1000000) end
 for _, key in ipairs(redis.call('KEYS', 'd:*')) do
-    if redis.call('TYPE', key).ok == 'hash' then table.insert(hashes, {key, redis.call('HGETALL', key)}) end
+    if redis.call('TYPE', key).ok == 'hash' then table.insert(hashes, {key, redis.call('HMGET', key, 't', 'g', 'n')}) end
 end
 return {hashes, results}"""
 
@@ -49,9 +49,9 @@ def agree(client: Client, what: object = "") -> int:
     """Compares the results of queries with the keys, and returns the number of documents."""
     reply = answered(client, "EVAL", SNAPSHOT, 0, *QUERIES)
     check(not isinstance(reply, RespError), what, reply)
-    hashes = {key: dict(zip(fields[::2], fields[1::2], strict=True)) for key, fields in reply[0]}
+    hashes = dict(reply[0])
     for (query, matches), result in zip(QUERIES.items(), reply[1], strict=True):
-        wanted = {key for key, fields in hashes.items() if matches(fields)}
+        wanted = {key for key, fields in hashes.items() if matches(*fields)}
         check(result[0] == len(wanted) and sorted(result[1:]) == sorted(wanted),
               what, query, result[0], len(wanted), sorted(wanted ^ set(result[1:]))[:10])
     return len(hashes)
@@ -133,9 +133,10 @@ def test_permissions_cover_prefixes():
             users[name].must("AUTH", name, "any")
         for user in (users["narrow"], users["writer"]):
             for text in ("SEARCH i *", "SEARCH alias *", "AGGREGATE i *", "AGGREGATE i * WITHCURSOR", "INFO i", "TAGVALS i g",
-                         "DROPINDEX i", "ALTER i SCHEMA ADD x TAG", "ALIASDEL alias", "ALIASADD other i", "CREATE k PREFIX 1 d: SCHEMA t TEXT"):
+                         "DROPINDEX i", "ALTER i SCHEMA ADD x TAG", "ALIASDEL alias", "ALIASADD other i",
+                         "CREATE k PREFIX 1 d: SCHEMA t TEXT"):
                 refused(user.cmd(*("FT." + text).split()), "NOPERM")
-            refused(user.cmd("EVAL", "return redis.call('FT.SEARCH', 'i', '*')", 0), "permissions")
+            refused(user.cmd("EVAL", "return redis.call('FT.SEARCH', 'i', '*')", 0), "NOPERM")
             check(user.must("FT._LIST") == [])
         check(count_of(users["reader"]) == 1)
         refused(users["reader"].cmd("FT.DROPINDEX", "i", "DD"), "NOPERM")
