@@ -170,7 +170,8 @@ def test_cursors_end_and_leave_nothing():
     with Node() as node:
         client, other = node.client(), node.client()
         other.must("HELLO", 3)
-        fill_shop(client)
+        # no text, whose flush would change the bucket's bytes later
+        client.must(*"FT.CREATE i PREFIX 1 d: SCHEMA g TAG".split())
         fill_numbers(client, range(7), "x" * 20000)
         before = stored_bytes(client)
         opening = command("c * LOAD 2 pad absent GROUPBY 2 @n @pad REDUCE FIRST_VALUE 1 absent AS no WITHCURSOR COUNT 2")
