@@ -58,7 +58,7 @@ static enum err index_marked(struct op_host *host, struct call *call, size_t *wr
         struct search search;
         struct bucket_store store = bucket_store_of(host, NODE_PENDING, node_txn_first_mark(node).bucket);
         store.call = call;
-        if (exec_hooks.is_filling(host, store.range, store.bucket)) {
+        if (exec_hooks.lacks_pages(host, store.range, store.bucket)) {
             TRY(skip_mark(node));
             continue;
         }
