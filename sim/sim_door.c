@@ -111,7 +111,8 @@ static uint32_t regroup_slice(const struct machine *machine)
 /* Where a scenario is about values in pages, small ones go there. 0: the default. */
 static uint32_t plain_max(const struct sim_cluster *cluster)
 {
-    if (cluster->nemesis.scenario.documents) return cluster->options->seed % 8 == 0 ? 0 : 200;
+    if (cluster->nemesis.scenario.documents || cluster->searchers != NULL)
+        return cluster->options->seed % 8 == 0 ? 0 : 200;
     return cluster->nemesis.scenario.large ? 100 : 0;
 }
 
@@ -120,6 +121,7 @@ void door_open(struct machine *machine)
     commands_register();
     machine->work = (struct clock){.ctx = machine, .monotonic_ns = on_work};
     bool jobs = machine->cluster->nemesis.scenario.jobs;
+    bool gathers = machine->cluster->regrouper != NULL || machine->cluster->searchers != NULL;
     machine->op = (struct op_host){.node = machine->node,
         .seed = machine->io.seed,
         .ctx = machine,
@@ -130,7 +132,7 @@ void door_open(struct machine *machine)
         .script_memory = 1 << 20,
         .plain_string_max = plain_max(machine->cluster),
         .busy.serve = on_busy,
-        .gather_limit = machine->cluster->regrouper != NULL ? GATHER_LIMIT : 0,
+        .gather_limit = gathers ? GATHER_LIMIT : 0,
         .regroup_slice = regroup_slice(machine),
         .slice_steps = 64u << machine->io.seed / 12 % 6,
         .deadline_ns = (uint64_t)NODE_DEADLINE_MS * MILLISECOND,
