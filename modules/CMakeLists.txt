@@ -61,7 +61,7 @@ layer(modules_search SOURCES search/command.c search/command_aggregate.c search/
   search/command_search.c search/cursor.c search/indexer.c search/store.c search/upkeep.c
   USES modules_acl modules_search_core)
 layer(modules_quota SOURCES quota/evict.c quota/quota.c quota/quota_book.c quota/syntax.c
-  USES modules_pubsub modules_quota_ledger)
+  USES modules_pubsub modules_quota_ledger modules_search)
 layer(modules_buckets SOURCES buckets/bucket.c buckets/commands.c buckets/quota_requests.c buckets/together.c
   buckets/auto_gather.c buckets/coordinator.c buckets/databases.c buckets/layout.c buckets/mover.c buckets/reclaim.c buckets/regroup_range.c
   USES modules_directory modules_quota modules_search)

@@ -8,6 +8,7 @@
 #include "cluster/node/membership.h"
 #include "cluster/node/usage.h"
 #include "exec/call/collections.h"
+#include "modules/search/search.h"
 
 /* The driver of the ledgers: it gives them the figures of this node's ranges, carries their messages, and evicts.
  *
@@ -194,7 +195,7 @@ static bool shrink(struct book *book, uint64_t rival, uint32_t quarters)
         return true;
     }
     if (book->coldest == 0 || !heat_is_as_cold(book->coldest, rival, quarters)) return false;
-    if (!evictor_evict(book->evictor, &eviction)) {
+    if (search_has_garbage(book->host, book->bucket) || !evictor_evict(book->evictor, &eviction)) {
         list_move_last(&book->host->quotas->later, &book->link);
         return false;
     }

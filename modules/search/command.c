@@ -93,6 +93,11 @@ void search_call_wait(struct search_call *running)
     if (!search_call_end(running)) return;
     if (tentative_read_gives_up()) return;
     search_schedule(call->host, call->bucket, NUDGE_MS);
+    enum err err = search_upkeep_error(call->host, call->bucket);
+    if (err != OK) {
+        answer_error(&call->answer, ANSWER_AGAIN, "the index is incomplete, and building it fails: %s", err_text(err));
+        return;
+    }
     call_retry(call, RETRY_BUILD);
     if (call->execution != NULL) call->execution->awaits = NODE_AWAITS_BUILD;
 }

@@ -1,4 +1,5 @@
 #include "exec/call/disk_wait.h"
+#include "exec/call/hooks.h"
 #include "modules/search/command.h"
 #include "modules/search/core/pipeline.h"
 #include "modules/search/cursor.h"
@@ -147,6 +148,10 @@ static void aggregate(struct search_call *running)
     buffer_deinit(&reply.encoded);
     if (!search_ok(search)) return;
     batch_end(&reply.batch, cursor.total, pipeline.is_counted);
+    /* a user who may not write the documents must not have them evicted either */
+    if (reply.later.size > 0 && !exec_hooks.quota_has_room(call->host, call->bucket, reply.later.size) &&
+        !search_call_may_use(running, &catalog_lookup(&running->catalog, call->argv[1])->prefixes, ACCESS_WRITE))
+        (void)search_refuse(search, "OOM the bucket's quota has no room for the cursor");
     if (reply.later.size > 0) {
         /* JavaScript and Lua read the id as a double. */
         cursor.id = 1 + op_random(call->host, UINT64_C(1) << 52);

@@ -75,24 +75,23 @@ static void parse_option(struct arguments *arguments, struct request *request)
 /* ---- the reply ---- */
 
 struct content {
+    const struct search_call *running;
     struct answer *answer;
     uint64_t count;
 };
 
-static void add_field(void *ctx, struct bytes name, struct bytes value)
-{
-    struct content *content = ctx;
-    answer_bytes(content->answer, name);
-    answer_bytes(content->answer, value);
-    content->count++;
-}
-
 static void add_cell(struct content *content, struct bytes name, struct cell cell)
 {
-    if (cell.kind == CELL_ABSENT) return;
+    const struct search_call *running = content->running;
+    if (cell.kind == CELL_ABSENT || call_too_long(running->call, running->reply_at)) return;
     answer_bytes(content->answer, name);
     answer_cell(content->answer, &cell);
     content->count++;
+}
+
+static void add_field(void *ctx, struct bytes name, struct bytes value)
+{
+    add_cell(ctx, name, cell_of_text(value));
 }
 
 /* Redis returns a sortable number of a hash as it has parsed it. */
@@ -110,9 +109,10 @@ static struct cell returned_cell(struct hit *hit, struct bytes path)
         : text;
 }
 
-static void answer_content(struct answer *answer, const struct request *request, struct hit *hit)
+static void answer_content(const struct search_call *running, const struct request *request, struct hit *hit)
 {
-    struct content content = {.answer = answer};
+    struct answer *answer = &running->call->answer;
+    struct content content = {.running = running, .answer = answer};
     size_t place = answer_array_begin(answer);
     for (size_t i = 0; i < request->fields.count; i++)
         add_cell(&content, request->fields.at[i].name, returned_cell(hit, request->fields.at[i].path));
@@ -156,8 +156,9 @@ static bool begin_value(struct answer *answer, bool is_wanted, const char *name)
 }
 
 static void answer_result(
-    struct answer *answer, const struct request *request, const struct ranked *ranked, struct hit *hit)
+    const struct search_call *running, const struct request *request, const struct ranked *ranked, struct hit *hit)
 {
+    struct answer *answer = &running->call->answer;
     bool is_map = answer->format->version >= 3;
     if (is_map) answer_map(answer, values_of_result(request) + 1);
     if (begin_value(answer, true, "id")) answer_bytes(answer, hit_key(hit));
@@ -165,7 +166,7 @@ static void answer_result(
     if (begin_value(answer, request->with_payloads, "payload")) answer_null(answer);
     if (begin_value(answer, request->with_sort_keys, "sortkey"))
         answer_sort_key(answer, hit->index->search->scratch, &ranked->sort_key);
-    if (begin_value(answer, request->has_content, "extra_attributes")) answer_content(answer, request, hit);
+    if (begin_value(answer, request->has_content, "extra_attributes")) answer_content(running, request, hit);
     if (begin_value(answer, is_map, "values")) answer_array(answer, 0);
 }
 
@@ -199,10 +200,10 @@ static void find(struct search_call *running)
     for (size_t i = request.offset; i < list.count && !search_call_overflows(running); i++) {
         struct scratch_mark mark = scratch_mark(search);
         struct hit hit = {.index = index, .query = &query, .number = list.at[i].number};
-        answer_result(answer, &request, &list.at[i], &hit);
+        answer_result(running, &request, &list.at[i], &hit);
         scratch_release(search, mark);
     }
-    if (answer->format->version >= 3 && search_ok(search)) answer_results_end(answer, list.total);
+    if (!search_call_overflows(running) && answer->format->version >= 3) answer_results_end(answer, list.total);
 }
 
 void run_search(struct call *call)

@@ -96,13 +96,27 @@ bool search_index_before_commit(struct op_host *host)
     return index_marked(host, NULL, &(size_t){0}) == OK;
 }
 
-bool search_has_index(struct op_host *host, uint16_t bucket)
+/* Only the counts of the catalog stay valid. False: it cannot be read. */
+static bool read_catalog(struct op_host *host, uint16_t bucket, struct catalog *catalog_out)
 {
     struct bucket_store store = bucket_store_of(host, NODE_PENDING, bucket);
     struct search search;
-    struct catalog catalog;
-    if (!bucket_search_begin(&search, &store, NULL)) return true;
-    bool has_index = !catalog_load(&search, &catalog) || catalog.indexes.count > 0;
+    if (!bucket_search_begin(&search, &store, NULL)) return false;
+    bool is_read = catalog_load(&search, catalog_out);
     search_end(&search);
-    return has_index;
+    return is_read;
+}
+
+bool search_has_index(struct op_host *host, uint16_t bucket)
+{
+    struct catalog catalog;
+    return !read_catalog(host, bucket, &catalog) || catalog.indexes.count > 0;
+}
+
+bool search_has_garbage(struct op_host *host, uint16_t bucket)
+{
+    struct catalog catalog;
+    uint16_t range = node_bucket_range(host->node, bucket);
+    return range != 0 && node_serves(host->node, range) && search_upkeep_error(host, bucket) == OK &&
+        read_catalog(host, bucket, &catalog) && catalog.dropped.count > 0;
 }

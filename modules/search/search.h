@@ -18,11 +18,15 @@ void search_index_command(struct call *call, size_t before);
 bool search_index_before_commit(struct op_host *host);
 /* Returns whether a bucket that this node leads has an index in the pending view, or cannot tell. */
 bool search_has_index(struct op_host *host, uint16_t bucket);
+/* Returns whether this node is deleting the records of a dropped index of the bucket. */
+bool search_has_garbage(struct op_host *host, uint16_t bucket);
 
 /* ---- upkeep.c: backfills, flushes, merges and garbage collection, at the leader ---- */
 
 /* The bucket has work, at the latest after so many milliseconds. */
 void search_schedule(struct op_host *host, uint16_t bucket, uint64_t delay_ms);
+/* Returns why the last slices have failed, or OK. */
+enum err search_upkeep_error(const struct op_host *host, uint16_t bucket);
 /* A write has changed an index, which now has so many fresh documents. */
 void search_note_write(struct op_host *host, uint16_t bucket, uint64_t fresh);
 /* Has the upkeep delete the documents of an index, for as long as this is called again and again. */

@@ -1,4 +1,6 @@
+#include "base/logger.h"
 #include "base/units.h"
+#include "cluster/node/keepalive.h"
 #include "cluster/node/marks.h"
 #include "exec/call/hooks.h"
 #include "exec/call/part_store.h"
@@ -18,6 +20,7 @@ enum {
     BUSY_MS = 5, /* until a range that is behind with its writes is tried again */
     POLL_MS = 100,
     RETRY_MS = 1000, /* after a failure */
+    FAILURES_TOLERATED = 2,
     PURGE_MS = 3000, /* a request for a purge lasts so long */
     EXPIRED_MS = 5000, /* a document whose key has expired without a write is removed after that */
     EXPIRED_POLL_MS = 30'000,
@@ -30,6 +33,8 @@ struct bucket_upkeep {
     uint64_t purge_until_ns;
     uint32_t purged; /* the number of an index */
     uint32_t next_job;
+    enum err error; /* of the last slices, */
+    uint32_t failures; /* which were so many */
     bool has_collected; /* garbage collection goes on behind the following key */
     uint8_t collected[PART_KEY_SIZE];
 };
@@ -63,7 +68,7 @@ struct slice {
     struct catalog catalog;
     struct bucket_upkeep *upkeep;
     struct upkeep_limits limits;
-    bool has_space;
+    bool has_space, is_blocked; /* the second: a job needs space, and has none */
     bool is_behind; /* with flushes */
     uint64_t next_ms; /* if no job has work: when one may have */
 };
@@ -74,11 +79,17 @@ static bool look_again(struct slice *slice, uint64_t delay_ms)
     return false;
 }
 
+static bool lacks_space(struct slice *slice)
+{
+    slice->is_blocked = true;
+    return look_again(slice, RETRY_MS);
+}
+
 static bool rebuild_stale(struct slice *slice)
 {
     struct search *search = &slice->search;
     if (!bucket_is_stale(search)) return false;
-    if (!slice->has_space) return look_again(slice, RETRY_MS);
+    if (!slice->has_space) return lacks_space(slice);
     for (size_t i = 0; i < slice->catalog.indexes.count; i++)
         index_rebuild(search, &slice->catalog, &slice->catalog.indexes.at[i]);
     catalog_save(search, &slice->catalog);
@@ -103,7 +114,7 @@ static bool tend_index(struct slice *slice, struct catalog_entry *entry)
     struct search *search = &slice->search;
     struct index *index = index_open(search, entry);
     if (index == NULL || purge(slice, index)) return true;
-    if (!slice->has_space) return look_again(slice, RETRY_MS);
+    if (!slice->has_space) return lacks_space(slice);
     if (index_is_outdated(index)) {
         index_rebuild(search, &slice->catalog, entry);
         catalog_save(search, &slice->catalog);
@@ -226,6 +237,21 @@ static uint64_t obstacle_ms(struct op_host *host, uint16_t bucket)
         : 0;
 }
 
+/* One large document can make a slice long. */
+static bool keep_alive(void *node)
+{
+    node_keep_alive(node);
+    return true;
+}
+
+static void note_outcome(struct bucket_upkeep *upkeep, const char *bucket, enum err err)
+{
+    upkeep->error = err;
+    upkeep->failures = err == OK ? 0 : upkeep->failures + 1;
+    if (upkeep->failures == FAILURES_TOLERATED + 1)
+        log_warn("the background work on search indexes fails", "bucket=%s error=\"%s\"", bucket, err_text(err));
+}
+
 /* Returns the milliseconds until the next slice. */
 static uint64_t run_slice(struct op_host *host, uint16_t bucket, bool *is_behind_out)
 {
@@ -240,17 +266,21 @@ static uint64_t run_slice(struct op_host *host, uint16_t bucket, bool *is_behind
             op_turn_ns(host) >= upkeep->written_ns + IDLE_MS * MILLISECOND},
         .has_space = node_admit(node, SLICE_BYTES) != ERR_FULL,
         .next_ms = never};
-    if (!bucket_search_begin(&slice.search, &slice.store, NULL)) return RETRY_MS;
+    const struct work_limits limits = {INT64_MAX, SIZE_MAX / 2, STRING_SIZE_MAX, keep_alive, node};
+    if (!bucket_search_begin(&slice.search, &slice.store, &limits)) return RETRY_MS;
     struct scratch_mark mark = scratch_mark(&slice.search);
     size_t outbox = host->outbox.size;
     node_txn_begin(node);
     node_txn_allow_large(node);
     bool has_worked = run_next_job(&slice), is_complete = search_ok(&slice.search);
+    note_outcome(upkeep, node_bucket_name(node, bucket),
+        is_complete && slice.is_blocked ? ERR_FULL : search_error(&slice.search));
     scratch_release(&slice.search, mark);
     search_end(&slice.search);
     if (!is_complete) host->outbox.size = outbox;
     (void)node_txn_end(node, is_complete);
     upkeep->has_collected &= is_complete;
+    if (upkeep->error != OK) node_wake(node, NODE_AWAITS_BUILD);
     if (!is_complete) return RETRY_MS;
     if (!has_worked) return slice.next_ms;
     host_end_transaction(host);
@@ -313,6 +343,12 @@ void search_schedule(struct op_host *host, uint16_t bucket, uint64_t delay_ms)
     (void)schedule(host, bucket, delay_ms);
 }
 
+enum err search_upkeep_error(const struct op_host *host, uint16_t bucket)
+{
+    const struct upkeep *upkeep = state_of(host)->upkeep;
+    return upkeep != NULL && upkeep->buckets[bucket].failures > FAILURES_TOLERATED ? upkeep->buckets[bucket].error : OK;
+}
+
 void search_note_write(struct op_host *host, uint16_t bucket, uint64_t fresh)
 {
     struct bucket_upkeep *upkeep = schedule(host, bucket, fresh >= fresh_min(host) ? 0 : IDLE_MS);
@@ -336,7 +372,7 @@ static void on_turn(struct op_host *host)
     for (uint16_t id = 0; id < node_bucket_count(node); id++) {
         uint16_t range = node_bucket_range(node, id);
         struct bucket_upkeep *upkeep = range != 0 && node_leads(node, range) ? schedule(host, id, 0) : NULL;
-        if (upkeep != NULL) upkeep->has_collected = false;
+        if (upkeep != NULL) upkeep->has_collected = upkeep->failures = 0;
     }
 }
 

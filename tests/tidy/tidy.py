@@ -73,7 +73,7 @@ FOLDERS = {
     "exec/dispatch": CALL + "exec/call cluster/map/map.h",
     "modules/acl": EXEC + "modules/acl/rules/acl.h modules/pubsub/core/pubsub.h",
     "modules/pubsub": EXEC + ACL + "modules/pubsub/core/pubsub.h",
-    "modules/quota": EXEC + "modules/quota/ledger modules/pubsub",
+    "modules/quota": EXEC + "modules/quota/ledger modules/pubsub modules/search/search.h",
     "modules/directory/own": STORE + NODE_API + "exec/wire modules/directory/trees",
     "modules/directory": EXEC + "modules/directory/own/own.h modules/directory/own/record.h",
     "modules/leaderless/replica": STORE + NODE_API + "exec/wire modules/leaderless/gossip modules/leaderless/quorum",

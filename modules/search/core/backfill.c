@@ -54,8 +54,9 @@ static bool add_key(void *ctx, struct bytes key, uint8_t flags)
     return work_spend(work, 2) && (batch->prefix == NULL || batch->keys.count < BATCH_KEYS);
 }
 
-/* Indexes the next keys. Returns the key to go on behind, with at == NULL if no key with the prefix is left. */
-static struct bytes run_batch(struct batch *batch, struct bytes after)
+/* Indexes the next keys, until the search has taken so many steps. Returns the key to go on behind, with at == NULL if
+ * no key with the prefix is left. */
+static struct bytes run_batch(struct batch *batch, struct bytes after, uint64_t until)
 {
     struct search *search = batch->index->search;
     uint8_t room[EFFECT_KEY_MAX];
@@ -64,8 +65,14 @@ static struct bytes run_batch(struct batch *batch, struct bytes after)
         ? search->store->walk_keys(search->store, after, add_key, batch, room, &last)
         : OK;
     if (err != OK) (void)search_fail(search, err);
-    for (size_t i = 0; i < batch->keys.count; i++)
+    for (size_t i = 0; i < batch->keys.count; i++) {
         index_update(batch->index, batch->keys.at[i], false);
+        struct bytes key = batch->keys.at[i];
+        /* uncommitted keys follow the stored ones in any order, and their writes have indexed them */
+        if (search_steps(search) < until || key.size == 0 || bytes_compare(key, after) <= 0) continue;
+        batch->keys.count = i + 1;
+        return key;
+    }
     bool has_ended = last.at == NULL || batch->is_past_prefix ||
         (batch->prefix != NULL && !bytes_have_prefix(last, *batch->prefix));
     return has_ended ? (struct bytes){0} : work_copy(search->work, last);
@@ -75,7 +82,7 @@ void index_begin_backfill(struct index *index)
 {
     uint8_t behind_all[KEY_SIZE_MAX + 1];
     memset(behind_all, UINT8_MAX, sizeof behind_all);
-    (void)run_batch(&(struct batch){.index = index}, bytes_of(behind_all, sizeof behind_all));
+    (void)run_batch(&(struct batch){.index = index}, bytes_of(behind_all, sizeof behind_all), UINT64_MAX);
     put_backfill(index, &(struct backfill){0});
     index->state.is_backfilling = index->is_changed = true;
 }
@@ -94,7 +101,7 @@ void index_backfill(struct index *index, uint64_t steps)
             after = *batch.prefix;
             index_update(index, after, false); /* a walk begins behind its key */
         }
-        if (batch.prefix->size <= KEY_SIZE_MAX) backfill.after = run_batch(&batch, after);
+        if (batch.prefix->size <= KEY_SIZE_MAX) backfill.after = run_batch(&batch, after, until);
         backfill.visited += batch.keys.count;
         backfill.prefix += backfill.after.at == NULL;
     }

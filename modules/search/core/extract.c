@@ -258,6 +258,28 @@ static bool passes_filter(struct index *index, struct bytes key, struct document
 
 /* ---- a document ---- */
 
+/* A flush needs some hundred bytes for each distinct word. Words with the same bit count once. */
+static bool has_few_words(struct reading *reading)
+{
+    enum { WORDS_MAX = 100'000, BITS = 1 << 21, STEPS_PER_WORD = 1 };
+    const struct extract *extract = reading->extract;
+    if (extract->bytes < 2 * WORDS_MAX) return true;
+    uint8_t *seen = work_take_zeroed(reading->work, BITS / 8, 1);
+    uint8_t *word = work_take(reading->work, lower_size_max(extract->bytes));
+    size_t count = 0;
+    for (size_t i = 0; i < extract->contents.count && count <= WORDS_MAX; i++) {
+        struct bytes text = extract->contents.at[i].bytes;
+        reading->field = extract->contents.at[i].field;
+        if (reading->field->type != FIELD_TEXT) continue;
+        for (size_t size; work_spend(reading->work, STEPS_PER_WORD) && (size = word_next(&text, word)) > 0;) {
+            uint64_t bit = hash64(reading->index->seed, bytes_of(word, size)) % BITS;
+            count += (seen[bit / 8] >> bit % 8 & 1) == 0;
+            seen[bit / 8] |= (uint8_t)(1 << bit % 8);
+        }
+    }
+    return count <= WORDS_MAX || reject(reading, "One document is limited to %d distinct words", (int)WORDS_MAX);
+}
+
 struct extract extract_document(struct index *index, struct bytes key)
 {
     struct search *search = index->search;
@@ -272,6 +294,7 @@ struct extract extract_document(struct index *index, struct bytes key)
         reading.field = &schema->fields.at[i];
         is_in = (reading.field->flags & FIELD_NOINDEX) != 0 || read_field(&reading, &document);
     }
+    is_in = is_in && has_few_words(&reading);
     extract.expires_ms[EXPIRY_OF_FIELD] = collection_next_expiry(document.collection);
     extract.expires_ms[EXPIRY_OF_KEY] = is_in ? document.expires_ms : 0;
     extract.is_left_out = !is_in;

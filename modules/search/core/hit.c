@@ -65,9 +65,13 @@ static struct cell get(struct hit *hit, struct bytes name, enum document_form fo
     if (is_numeric && find_only_number(hit, field, &number.number)) return number;
     struct cell cell = document_get(document_of(hit), field != NULL ? field->path : name, form);
     if (!is_numeric || cell.kind != CELL_TEXT) return cell;
-    if (hit->index->schema.type == TYPE_JSON && bytes_have_prefix(cell.text, bytes_of_text("[")) && cell.text.size > 2) {
-        struct bytes items = json_text_children(cell.text);
-        (void)json_text_next(&items, NULL, &cell.text); /* several numbers sort by the first */
+    if (hit->index->schema.type == TYPE_JSON && (field->flags & FIELD_NOINDEX) == 0 &&
+        bytes_have_prefix(cell.text, bytes_of_text("["))) {
+        /* several numbers sort by the first */
+        for (struct bytes items = json_text_children(cell.text); json_text_next(&items, NULL, &cell.text);) {
+            if (number_parse(cell.text, &number.number)) return number;
+        }
+        return (struct cell){.kind = CELL_NULL};
     }
     return number_parse(cell.text, &number.number) ? number : cell;
 }

@@ -129,9 +129,13 @@ bool values_test(struct index *index, const struct clause *clause, uint64_t numb
     struct bytes entry;
     bool matches = false;
     if (!document_record_get(index, number, &record)) return false;
-    while (!matches && entry_next(search, &record.entries, &entry)) {
-        LEAVES_EACH (clause, leaf)
+    for (uint64_t tests = 0; !matches && entry_next(search, &record.entries, &entry);) {
+        enum { TESTS_TOGETHER = 1024, TESTS_PER_STEP = 4 };
+        LEAVES_EACH (clause, leaf) {
             matches = matches || entry_matches(search, leaf, entry);
+            if (++tests % TESTS_TOGETHER == 0 && !search_spend(search, TESTS_TOGETHER / TESTS_PER_STEP))
+                record.entries.size = 0;
+        }
     }
     scratch_release(search, mark);
     return matches;

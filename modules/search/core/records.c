@@ -2,6 +2,8 @@
 
 #include "base/check.h"
 
+enum { BYTES_PER_STEP = 256 };
+
 struct bytes record_key_bytes(uint16_t slot, struct record_key key, uint8_t at[PART_KEY_SIZE])
 {
     (void)index_id_prefix(slot, at);
@@ -12,7 +14,6 @@ struct bytes record_key_bytes(uint16_t slot, struct record_key key, uint8_t at[P
 
 bool record_read(struct search *search, struct record_key key, struct value *record_out)
 {
-    enum { BYTES_PER_STEP = 256 };
     uint8_t at[PART_KEY_SIZE];
     struct collection_store *store = records_store(search);
     enum err err = search_spend(search, STEPS_TO_READ)
@@ -36,7 +37,7 @@ void record_put(
 {
     uint8_t at[PART_KEY_SIZE];
     struct collection_store *store = records_store(search);
-    if (!search_spend(search, STEPS_TO_READ)) return;
+    if (!search_spend(search, STEPS_TO_READ + bytes.size / BYTES_PER_STEP)) return;
     if (old != NULL && old->bytes.size == 0) old = NULL;
     uint8_t *room = store->put(store, record_key_bytes(search->store->slot, key, at), bytes.size, old);
     if (room == NULL) {
