@@ -6,8 +6,8 @@
  *     dialect 1:  query = or {or}             or = clause {"|" clause}
  *                 clause = ("-" | "~") query | "@f:" or | word {word} | simple
  *
- * In dialect 1 the operand of `~` ends at the next `~`, that of `-` also at the next `-`, and that of a field at the next
- * field. */
+ * In dialect 1 the operand of `~` ends at the next `~`, that of `-` also at the next `-`, and that of a field at the
+ * next field. */
 
 #include "modules/search/core/query_internal.h"
 
@@ -266,7 +266,8 @@ static enum scorer parse_scorer(struct arguments *arguments)
         const char *name;
         enum scorer scorer;
     } scorers[] = {{"bm25", SCORER_OLD_BM25}, {"bm25std", SCORER_BM25}, {"tfidf", SCORER_TFIDF},
-        {"tfidf.docnorm", SCORER_TFIDF_DOCNORM}, {"dismax", SCORER_DISMAX}, {"docscore", SCORER_DOCSCORE}};
+        {"tfidf.docnorm", SCORER_TFIDF_DOCNORM}, {"dismax", SCORER_DISMAX},
+        {"docscore", SCORER_DOCSCORE}};
     struct bytes name = arguments_text(arguments, "SCORER");
     for (size_t i = 0; i < sizeof scorers / sizeof *scorers; i++) {
         if (bytes_is_word(name, scorers[i].name)) return scorers[i].scorer;

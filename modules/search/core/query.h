@@ -82,7 +82,14 @@ struct clause {
 };
 
 /* The options that FT.SEARCH and FT.AGGREGATE share. */
-enum scorer { SCORER_BM25, SCORER_OLD_BM25, SCORER_TFIDF, SCORER_TFIDF_DOCNORM, SCORER_DISMAX, SCORER_DOCSCORE };
+enum scorer {
+    SCORER_BM25,
+    SCORER_OLD_BM25,
+    SCORER_TFIDF,
+    SCORER_TFIDF_DOCNORM,
+    SCORER_DISMAX,
+    SCORER_DOCSCORE
+};
 struct query_options {
     uint32_t dialect; /* 1 to 4; the grammar of 2 serves 3 and 4 too */
     struct arguments parameters; /* names and values in turn */

@@ -45,7 +45,8 @@ def check_suite(protocol: int) -> None:
     with Cluster(3, ranges=1, args=[*KEEP_LEADER, "--redis-version", "8.8.0"]) as cluster:  # the tests then expect its scores
         follower = next(node for node in cluster if node is not cluster.leader_of("any"))
         url = f"redis://127.0.0.1:{follower.resp_port}/0"
-        done = subprocess.run([PYTHON, "-B", "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", "-o", "filterwarnings=", "tests/test_search.py",
+        done = subprocess.run([PYTHON, "-B", "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", "-o", "filterwarnings=",
+                               "tests/test_search.py",
                                f"--protocol={protocol}", f"--redis-url={url}", f"--redis-mod-url={url}", f"--junitxml={report}"],
                               cwd=os.path.join(SUITE, "tree"), stdin=subprocess.DEVNULL, capture_output=True, text=True)
     check(os.path.exists(report), done.stdout, done.stderr)
