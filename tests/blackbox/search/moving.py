@@ -74,13 +74,11 @@ def test_an_index_cancels_a_spread() -> None:
         check(any("is not spread, because it has got a search index" in node.stderr() for node in cluster))
         check(other.must_all([("FT.SEARCH", "goods", "*", "LIMIT", 0, 0), ("FT.DROPINDEX", "goods")])[0] == [3000])
         check(cluster[0].run("move", "resume").code == 0)
-        outcomes = []
         for turn in range(24):
             client.send("BUCKET", "SET", 0, "SPREAD")
             time.sleep(0.0005 * turn * turn)
             created, spread = other.cmd(*create), client.read()
             is_together = "together" in shop.await_regrouping(client, 0)
-            outcomes.append((spread, created))
             if created == "OK":
                 check(is_together and other.must("FT.SEARCH", "goods", "*", "LIMIT", 0, 0) == [3000], turn, spread)
                 other.must("FT.DROPINDEX", "goods")
@@ -88,7 +86,6 @@ def test_an_index_cancels_a_spread() -> None:
                 check(spread == "OK" and not is_together, turn, spread, created)
             client.must("BUCKET", "SET", 0, "TOGETHER")
             shop.await_regrouping(client, 0)
-        print(outcomes)
         shop.stop_and_verify(*cluster)
 
 
