@@ -187,13 +187,16 @@ static void describe(struct search_call *running)
     const struct index_failure *failures = index != NULL ? index_failures(index) : NULL;
     if (failures == NULL) return;
     const struct schema *schema = &index->schema;
-    answer_map(answer, FIELDS);
+    answer_map(answer, FIELDS + (uint64_t)schema->stop_words.are_given);
     text_field(answer, "index_name", entry->name);
     answer_definition(answer, schema);
     answer_sizes(answer, index, count_documents(running, index));
     integer_field(answer, "hash_indexing_failures", failures[schema->fields.count].count);
     ZERO_FIELDS(answer, "total_indexing_time");
     answer_progress(running, index);
+    if (schema->stop_words.are_given) list_field(answer, "stopwords_list", schema->stop_words.count);
+    for (size_t i = 0; schema->stop_words.are_given && i < schema->stop_words.count; i++)
+        answer_bytes(answer, schema->stop_words.at[i]);
     answer_failure(answer, &failures[schema->fields.count], 1);
     word_field(answer, "background indexing status", "OK");
     list_field(answer, "field statistics", schema->fields.count);

@@ -329,9 +329,11 @@ void extract_check_schema(struct index *index)
     const struct schema *schema = &index->schema;
     char error[JSON_PATH_ERROR_SIZE];
     if (schema->filter.size > 0) (void)filter_of(index);
-    for (size_t i = 0; i < schema->fields.count && schema->type == TYPE_JSON; i++) {
+    for (size_t i = 0; i < schema->fields.count; i++) {
         const struct field *field = &schema->fields.at[i];
-        if (json_path_parse(search->work, field->path, error) == NULL) {
+        if (schema_find(schema, field->name) != field)
+            (void)search_refuse(search, "Duplicate field in schema - %.*s", SHOWN(field->name));
+        if (schema->type == TYPE_JSON && json_path_parse(search->work, field->path, error) == NULL) {
             (void)search_refuse(search, "Invalid JSONPath '%.*s' in attribute '%.*s': %s",
                 SHOWN(field->path), SHOWN(field->name), error);
         }

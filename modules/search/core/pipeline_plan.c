@@ -154,7 +154,7 @@ static void parse_load(struct pipeline *pipeline, struct arguments *arguments)
 bool pipeline_parse(struct arguments arguments, struct pipeline *pipeline_out)
 {
     static const char *const lacking[] = {"withschema", "format", "withscores", "withpayloads",
-        "withsortkeys", "explainscore", "highlight", "summarize", "nostopwords", "expander", NULL};
+        "withsortkeys", "explainscore", "highlight", "summarize", "expander", NULL};
     struct pipeline pipeline = {.search = arguments.search, .options = QUERY_OPTIONS_DEFAULT};
     while (arguments_left(&arguments)) {
         if (arguments_accept(&arguments, "load")) {

@@ -223,6 +223,17 @@ static struct clause *parse_filter(struct parser *parser, struct arguments filte
     return clause;
 }
 
+/* NOLINTNEXTLINE(misc-no-recursion): QUERY_DEPTH_MAX limits the depth */
+static void apply_slop(struct clause *clause, const struct query_options *options)
+{
+    if (is_plain_and(clause)) {
+        clause->slop = options->slop;
+        clause->in_order = options->in_order;
+    }
+    for (struct clause *child = clause != NULL ? clause->first : NULL; child != NULL; child = child->next)
+        apply_slop(child, options);
+}
+
 bool query_parse(struct search *search, const struct schema *schema, struct bytes text,
     const struct query_options *options, struct query *query_out)
 {
@@ -247,10 +258,7 @@ bool query_parse(struct search *search, const struct schema *schema, struct byte
     }
     (void)token_expect(&parser, TOKEN_END);
     if (query.root == NULL) query.root = clause_new(&parser, CLAUSE_NONE);
-    if (is_plain_and(query.root)) {
-        query.root->slop = options->slop;
-        query.root->in_order = options->in_order;
-    }
+    if (options->slop >= 0 || options->in_order) apply_slop(query.root, options);
     struct clause_list list = {query.root, query.root};
     for (size_t i = 0; i < options->filters.count && search_ok(search); i++)
         clause_list_add(&list, parse_filter(&parser, options->filters.at[i]));
@@ -291,6 +299,8 @@ bool query_option_parse(struct arguments *arguments, struct query_options *optio
                 search, "DIALECT requires a non negative integer >=1 and <= %d", (int)DIALECT_MAX);
         }
         options->dialect = (uint32_t)dialect;
+    } else if (arguments_accept(arguments, "nostopwords")) {
+        options->keeps_stop_words = true;
     } else if (arguments_accept(arguments, "params")) {
         if (options->parameters.count > 0) {
             (void)search_refuse(

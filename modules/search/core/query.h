@@ -93,8 +93,8 @@ enum scorer {
 struct query_options {
     uint32_t dialect; /* 1 to 4; the grammar of 2 serves 3 and 4 too */
     struct arguments parameters; /* names and values in turn */
-    bool is_verbatim;
-    int64_t slop; /* with `in_order`, for a CLAUSE_AND at the root that sets neither; -1: none */
+    bool is_verbatim, keeps_stop_words;
+    int64_t slop; /* with `in_order`, for each CLAUSE_AND that sets neither; -1: none */
     bool in_order;
     struct arguments in_fields, in_keys; /* `at` NULL: not given */
     const char *language; /* NULL: that of the index */
@@ -105,7 +105,7 @@ struct query_options {
 #define QUERY_OPTIONS_DEFAULT ((struct query_options){.dialect = 1, .slop = -1})
 
 /* Takes the next option if it is one of these: DIALECT, PARAMS, VERBATIM, SLOP, INORDER, INFIELDS, INKEYS, LANGUAGE,
- * SCORER, TIMEOUT. False: it is none of them. */
+ * NOSTOPWORDS, SCORER, TIMEOUT. False: it is none of them. */
 bool query_option_parse(struct arguments *arguments, struct query_options *options);
 /* The same for FT.SEARCH's FILTER and GEOFILTER, which query_parse() joins to the query. */
 bool query_filter_parse(struct arguments *arguments, struct query_options *options);

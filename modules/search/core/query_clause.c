@@ -112,7 +112,12 @@ static struct clause *empty_text_clause(struct parser *parser)
     return list.first != NULL ? clause_list_join(parser, list, CLAUSE_OR) : refuse_empty(parser);
 }
 
-/* A phrase is split as a document is. */
+static bool is_ignored(const struct parser *parser, struct bytes word)
+{
+    return !parser->query->options.keeps_stop_words && is_stop_word(&parser->schema->stop_words, word);
+}
+
+/* A phrase is split as a document is. In dialect 2 its stop words count, so that it matches nothing. */
 static struct clause *phrase_clause(struct parser *parser, struct bytes text)
 {
     struct clause_list list = {};
@@ -120,6 +125,7 @@ static struct clause *phrase_clause(struct parser *parser, struct bytes text)
     if (at == NULL) return NULL;
     for (size_t size; search_spend(parser->search, 1) && (size = word_next(&text, at)) > 0;
         at += size) {
+        if (parser->is_dialect_1 && is_ignored(parser, bytes_of(at, size))) continue;
         clause_list_add(
             &list, word_clause(parser, (struct pattern){.text = bytes_of(at, size)}, false));
     }
@@ -176,7 +182,7 @@ struct clause *parse_text(struct parser *parser)
         return has_two_characters(pattern.text) ? word_clause(parser, pattern, false)
                                                 : clause_new(parser, CLAUSE_NONE);
     }
-    if (is_stop_word(&parser->schema->stop_words, pattern.text)) return NULL;
+    if (is_ignored(parser, pattern.text)) return NULL;
     return word_clause(parser, pattern, !parser->query->options.is_verbatim);
 }
 

@@ -245,7 +245,7 @@ struct ranked_list query_rank(
     if (!is_sorted) {
         match_all(index, &query->options, run.root, ranking->most > 0, offer_by_score, &collector);
     } else if (field != NULL && field->type == FIELD_NUMERIC && (field->flags & FIELD_NOINDEX) == 0 &&
-        query->nearest == NULL && !ranking->needs_scores) {
+        !index->may_lack_keys && query->nearest == NULL && !ranking->needs_scores) {
         collect_by_number(&collector, field);
     } else {
         visit_all((struct visit){&run, ranking->needs_scores, offer_by_key, &collector});

@@ -1,7 +1,5 @@
 #include "modules/search/core/schema.h"
 
-#include <math.h>
-
 const char *const field_type_names[FIELD_TYPES] = {"TEXT", "TAG", "NUMERIC", "GEO", "VECTOR"};
 const char *const field_flag_names[FIELD_FLAGS] = {"SORTABLE", "UNF", "NOSTEM", "NOINDEX",
     "CASESENSITIVE", "WITHSUFFIXTRIE", "INDEXEMPTY", "INDEXMISSING"};
@@ -63,8 +61,8 @@ static void parse_field_options(struct arguments *arguments, struct field *field
             field->flags |= 1u << flag;
         } else if (field->type == FIELD_TEXT && arguments_accept(arguments, "weight")) {
             field->weight = arguments_real(arguments, "weight");
-            if (field->weight < 0 || !isfinite(field->weight))
-                (void)search_refuse(arguments->search, "Bad arguments for weight: it must not be negative");
+            if (!(field->weight >= 0 && field->weight <= UINT32_MAX))
+                (void)search_refuse(arguments->search, "Bad arguments for weight: it must be from 0 to 2^32");
         } else if (field->type == FIELD_TAG && arguments_accept(arguments, "separator")) {
             parse_separator(arguments, field);
         } else {
@@ -100,8 +98,6 @@ static void parse_field(struct arguments *arguments, struct schema *schema)
         field.flags |= FIELD_UNF;
     if ((field.flags & FIELD_NOINDEX) != 0 && (field.flags & FIELD_INDEXMISSING) != 0)
         (void)search_refuse(search, "Field `%.*s` cannot have both NOINDEX and INDEXMISSING", SHOWN(field.name));
-    if (schema_find(schema, field.name) != NULL)
-        (void)search_refuse(search, "Duplicate field in schema - %.*s", SHOWN(field.name));
     if (schema->fields.count == FIELDS_MAX)
         (void)search_refuse(search, "Schema is limited to %d fields", (int)FIELDS_MAX);
     if (field.type == FIELD_TEXT && schema->text_fields == TEXT_FIELDS_MAX)
