@@ -6,8 +6,8 @@
  *     dialect 1:  query = or {or}             or = clause {"|" clause}
  *                 clause = ("-" | "~") query | "@f:" or | word {word} | simple
  *
- * In dialect 1 the operand of `~` ends at the next `~`, that of `-` also at the next `-`, and that of a field at the next
- * field. */
+ * In dialect 1 the operand of `~` ends at the next `~`, that of `-` also at the next `-`, and that of a field at the
+ * next field. */
 
 #include "modules/search/core/query_internal.h"
 
@@ -223,6 +223,17 @@ static struct clause *parse_filter(struct parser *parser, struct arguments filte
     return clause;
 }
 
+/* NOLINTNEXTLINE(misc-no-recursion): QUERY_DEPTH_MAX limits the depth */
+static void apply_slop(struct clause *clause, const struct query_options *options)
+{
+    if (is_plain_and(clause)) {
+        clause->slop = options->slop;
+        clause->in_order = options->in_order;
+    }
+    for (struct clause *child = clause != NULL ? clause->first : NULL; child != NULL; child = child->next)
+        apply_slop(child, options);
+}
+
 bool query_parse(struct search *search, const struct schema *schema, struct bytes text,
     const struct query_options *options, struct query *query_out)
 {
@@ -247,10 +258,7 @@ bool query_parse(struct search *search, const struct schema *schema, struct byte
     }
     (void)token_expect(&parser, TOKEN_END);
     if (query.root == NULL) query.root = clause_new(&parser, CLAUSE_NONE);
-    if (is_plain_and(query.root)) {
-        query.root->slop = options->slop;
-        query.root->in_order = options->in_order;
-    }
+    if (options->slop >= 0 || options->in_order) apply_slop(query.root, options);
     struct clause_list list = {query.root, query.root};
     for (size_t i = 0; i < options->filters.count && search_ok(search); i++)
         clause_list_add(&list, parse_filter(&parser, options->filters.at[i]));
@@ -265,8 +273,9 @@ static enum scorer parse_scorer(struct arguments *arguments)
     static const struct {
         const char *name;
         enum scorer scorer;
-    } scorers[] = {{"bm25", SCORER_BM25}, {"bm25std", SCORER_BM25}, {"tfidf", SCORER_TFIDF},
-        {"tfidf.docnorm", SCORER_TFIDF}, {"dismax", SCORER_DISMAX}, {"docscore", SCORER_DOCSCORE}};
+    } scorers[] = {{"bm25", SCORER_OLD_BM25}, {"bm25std", SCORER_BM25}, {"tfidf", SCORER_TFIDF},
+        {"tfidf.docnorm", SCORER_TFIDF_DOCNORM}, {"dismax", SCORER_DISMAX},
+        {"docscore", SCORER_DOCSCORE}};
     struct bytes name = arguments_text(arguments, "SCORER");
     for (size_t i = 0; i < sizeof scorers / sizeof *scorers; i++) {
         if (bytes_is_word(name, scorers[i].name)) return scorers[i].scorer;
@@ -290,6 +299,8 @@ bool query_option_parse(struct arguments *arguments, struct query_options *optio
                 search, "DIALECT requires a non negative integer >=1 and <= %d", (int)DIALECT_MAX);
         }
         options->dialect = (uint32_t)dialect;
+    } else if (arguments_accept(arguments, "nostopwords")) {
+        options->keeps_stop_words = true;
     } else if (arguments_accept(arguments, "params")) {
         if (options->parameters.count > 0) {
             (void)search_refuse(
