@@ -603,11 +603,15 @@ static bool has_right_content(
     for (enum model_field field = 0; document->json.at == NULL && field < MODEL_FIELDS; field++)
         missing += document->fields[field].at != NULL;
     for (int64_t left = take_number(reply, ANSWER_ARRAY); left > 0; left -= 2) {
-        struct bytes name, value;
-        if (!take_text(reply, &name) || !take_text(reply, &value)) return false;
+        struct answer_piece piece;
+        struct bytes name;
+        if (!take_text(reply, &name) || !reply_take(reply, &piece)) return false;
+        struct bytes value = piece.text;
         enum model_field field = find_field(name);
-        if (query->is_sorted && field == query->field) { /* it may be normalised */
+        if (query->is_sorted && field == query->field) { /* it may be normalised, or JSON's null */
             missing -= document->json.at == NULL;
+        } else if (piece.type != ANSWER_BYTES) {
+            return false;
         } else if (bytes_is_word(name, MODEL_DISTANCE)) {
             missing -= are_close(match->distance, number_of(value));
         } else {
