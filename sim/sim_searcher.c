@@ -101,6 +101,7 @@ struct searchers {
     uint32_t listed[LISTED_MAX], listed_count; /* the indexes that are thought to exist */
     uint64_t censuses; /* received */
     uint32_t open_flushes; /* that were sent, and may yet run */
+    uint64_t first_index_ns; /* leaders come and go before then, and learn that there is none */
     bool must_gather;
     enum stage stage;
     uint32_t final_queries; /* STAGE_QUERY_ALL: so many have agreed */
@@ -140,6 +141,8 @@ static void *open_searchers(struct sim_cluster *cluster)
     all->corpus = corpus_draw(&cluster->prng);
     /* TOGETHER chooses another slot than a bucket that gathers itself */
     all->must_gather = prng_chance(&cluster->prng, 2, 3);
+    if (prng_chance(&cluster->prng, 1, 3))
+        all->first_index_ns = prng_below(&cluster->prng, cluster->options->ticks * TICK_NS / 2 + 1);
     cluster->searchers = all;
     cluster->ran = on_ran;
     return all;
@@ -285,6 +288,7 @@ static bool add_definition(struct actor *actor)
 {
     struct searchers *all = actor->state;
     char name[NAME_SIZE];
+    if (actor->cluster->now_ns < all->first_index_ns) return false;
     if (all->listed_count < INDEXES_WANTED && below(actor, 1 + 3 * all->listed_count) == 0) {
         add_create(actor);
         return true;
