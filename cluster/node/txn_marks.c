@@ -51,8 +51,11 @@ bool txn_mark(struct node *node, const struct effect *effect)
         note_catalog(node, effect);
         return true;
     }
-    if (effect->kind == EFFECT_CLEAR_BUCKET || !has_catalog(node, effect->range, effect->bucket))
+    if (!has_catalog(node, effect->range, effect->bucket)) return true;
+    if (effect->kind == EFFECT_CLEAR_BUCKET) {
+        node->indexed.catalog_writes++; /* the catalog goes with the keys */
         return true;
+    }
     if (!ARRAY_ROOM(&txn->marks, MARK_HEADER + effect->key.size)) return false;
     uint8_t *at = txn->marks.at + txn->marks.count;
     store_u16(at, effect->bucket);

@@ -144,6 +144,7 @@ bool index_tend_segments(struct index *index, const struct upkeep_limits *limits
     bool has_worked = fresh >= (limits->is_idle ? 1 : limits->fresh_min);
     if (has_worked) segments_flush(index, &segments, FLUSH_SLICES * limits->steps);
     uint64_t flush_steps = search_steps(search) - start;
+    if (flush_steps > 2 * FLUSH_SLICES * limits->steps) flush_steps = 2 * FLUSH_SLICES * limits->steps;
     has_worked |= begin_merge(index, &segments, limits->is_idle && index->state.first_fresh == index->state.next_number);
     uint64_t until = search_steps(search) + limits->steps + MERGING_PER_FLUSH * flush_steps;
     while (search_ok(search) && search_steps(search) < until &&

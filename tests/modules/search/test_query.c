@@ -104,6 +104,7 @@ Test(query, dialects_differ)
     static const char *const cases[][3] = {
         {"red big | green", "or(and(red big) green)", "or(and(red big) green)"},
         {"re* big | green", "and(prefix:re or(big green))", "or(and(prefix:re big) green)"},
+        {"\"blue the sky\"", "and0<(blue! sky!)", "and0<(blue! the! sky!)"},
         {"-red big", "not(and(red big))", "and(not(red) big)"},
         {"~red big", "opt(and(red big))", "and(opt(red) big)"},
         {"@u:red big @g:{x} old", "and(red@u big@u g=x old)", "and(red@u big g=x old)"},
@@ -132,7 +133,7 @@ Test(query, dialects_agree)
         {"the | (a) -an", "none"},
         {"The ÄRGER, don't", "and(ärger don t)"},
         {"3.14 v1.5 a\\.b", "and(3.14 v1 5 a.b)"},
-        {"\"Blue the sky\" \"red\"", "and(and0<(blue! the! sky!) red!)"},
+        {"\"Blue sky\" \"red\"", "and(and0<(blue! sky!) red!)"},
         {"r* é* *ed *ed* %%red%%", "and(none none suffix:ed infix:ed fuzzy:red%%)"},
         {"%%%%red%%%%", "Syntax error at offset 3 near "},
         {"@t|u:(red)", "red"},

@@ -1,0 +1,81 @@
+#!/usr/bin/env python3
+"""Search with unusual documents and queries, and in a bucket that evicts."""
+
+import os
+import sys
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from lib import Client, Node, RespError, check, eventually, main  # noqa: E402
+
+SMALL = ("--client-memory", "48mb", "--memory", "96mb")
+
+
+def pairs(reply: list) -> dict:
+    names = (name.decode() if isinstance(name, bytes) else name for name in reply[::2])
+    return dict(zip(names, reply[1::2]))
+
+
+def found(client: Client, *query: object) -> list[bytes]:
+    return client.must("FT.SEARCH", "i", *query, "NOCONTENT")[1:]
+
+
+def test_a_backfill_ends_although_a_batch_exceeds_a_transaction() -> None:
+    with Node(args=SMALL) as node, node.client() as client:
+        client.must_all([("HSET", f"d:!{i}", "t", "small") for i in range(2016)])
+        for i in range(34):
+            client.must("HSET", f"d:{i}", "t", f"large{'x' * 200} " * 8000)
+        client.must("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        check(client.must("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [2050])
+
+
+def test_a_document_with_too_many_words_is_left_out() -> None:
+    with Node(args=SMALL) as node, node.client() as client:
+        client.must("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        for key, count in ("fits", 90_000), ("over", 120_000):
+            client.must("HSET", key, "t", " ".join(f"w{i}" for i in range(count)))
+        check(found(client, "w89999") == [b"fits"])
+        errors = pairs(pairs(client.must("FT.INFO", "i"))["Index Errors"])
+        check(errors["last indexing error key"] == b"over" and "distinct words" in errors["last indexing error"], errors)
+
+
+def test_pages_of_a_sort_agree() -> None:
+    with Node() as node, node.client() as client:
+        client.must("FT.CREATE", "i", "ON", "JSON", "SCHEMA", "$.n", "AS", "n", "NUMERIC")
+        for key, number in ("a", "1"), ("b", "2"), ("c", "[]"), ("d", "[null,9,0]"):
+            client.must("JSON.SET", key, "$", f'{{"n":{number}}}')
+        for order, keys in ("ASC", b"abdc"), ("DESC", b"dbac"):
+            pages = [found(client, "*", "SORTBY", "n", order, "LIMIT", i, 1)[0] for i in range(4)]
+            check(b"".join(pages) == b"".join(found(client, "*", "SORTBY", "n", order)) == keys, order, pages)
+
+
+def test_options_of_text() -> None:
+    with Node() as node, node.client() as client:
+        client.must("FT.CREATE", "i", "STOPWORDS", 1, "of", "SCHEMA", "t", "TEXT")
+        client.must("HSET", "d", "t", "blue green sky of north")
+        check(pairs(client.must("FT.INFO", "i"))["stopwords_list"] == [b"of"])
+        for query, slop, keys in ("(blue sky)|other", 0, []), ("(blue sky)|other", 1, [b"d"]):
+            check(found(client, query, "SLOP", slop, "DIALECT", 2) == keys, slop)
+        check(found(client, '"sky of north"') == found(client, "sky of") == [b"d"])
+        check(found(client, "sky of", "NOSTOPWORDS") == [])
+
+
+def test_neither_a_reader_nor_a_dropped_index_has_keys_evicted() -> None:
+    with Node() as node, node.client() as client, node.client() as reader:
+        def used() -> int:
+            return int(pairs(client.must("BUCKET", "INFO", 0))["bytes"])
+
+        client.must("BUCKET", "SET", 0, "MAXBYTES", "1gb", "EVICTION", "allkeys-lru")
+        client.must("FT.CREATE", "i", "SCHEMA", "g", "TAG")
+        client.must_all([("HSET", f"d:{i}", "g", ",".join(f"tag{i}x{k}" for k in range(10))) for i in range(2000)])
+        client.must("BUCKET", "SET", 0, "MAXBYTES", used() + 20_000)
+        client.must("ACL", "SETUSER", "reader", "on", ">secret", "+@read", "%R~*")
+        reader.must("AUTH", "reader", "secret")
+        refusal = reader.cmd("FT.AGGREGATE", "i", "*", "LOAD", 1, "@g", "WITHCURSOR", "COUNT", 1)
+        check(isinstance(refusal, RespError) and "OOM" in str(refusal), refusal)
+        full = used()
+        client.must_all([("FT.DROPINDEX", "i"), ("SET", "large", "x" * (full // 10))])
+        eventually(lambda: used() < full, what="garbage collection")
+        check(client.must("DBSIZE") == 2001)
+
+
+main()
