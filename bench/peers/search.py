@@ -218,8 +218,8 @@ def scale_rows(lab: Any) -> Iterator[Any]:
 
 
 def recovery_rows(lab: Any) -> Iterator[Any]:
-    """The leader is killed right after a write, which the first result must have. The longest round counts, since only the first
-    start has the load in its WAL."""
+    """The leader is stopped right after a write, which the first result must have. The first kill comes at the end of the load, so
+    that start replays a long WAL. The longest round counts."""
     size, written = scaled(lab, 1_000_000, 1000), itertools.count(101)
     query = search("@owner:{o0} @price:[0 99] @note:(parcel)")
 
@@ -232,10 +232,10 @@ def recovery_rows(lab: Any) -> Iterator[Any]:
             raise Failure(f"a search must find {total} documents, and gave {reply}")
         return True
 
-    def recover(leader: Any, asked: Any) -> float:
+    def recover(leader: Any, asked: Any, number: int = signal.SIGKILL) -> float:
         total = next(written)
         ask(leader.resp, "HSET", f"late:{total}", "owner", "o0", "price", 0, "note", "parcel")
-        leader.kill()
+        lab.stop(leader.process, number)
         began = time.monotonic()
         if asked is leader:
             with on_core(0):
@@ -264,7 +264,8 @@ def recovery_rows(lab: Any) -> Iterator[Any]:
         first = cluster.nodes[0]
         ask(first.resp, "FT.CREATE", "index", *ORDERS, "note", "TEXT")
         load(first.resp, in_batches(order(number, size, "note", f"parcel w{number % 9973} x{number % 101}") for number in range(size)), 8)
-        yield row("a start after SIGKILL", [recover(first, first) for _ in range(lab.rounds)])
+        yield row("a start after SIGKILL", [recover(first, first)])
+        yield row("a start after SIGTERM", [recover(first, first, signal.SIGTERM) for _ in range(lab.rounds)])
         for i in 1, 2:
             cluster.nodes.append(Node(lab, f"recovery{i + 1}", i))
             with on_core(0):
@@ -395,7 +396,8 @@ def large_rows(lab: Any) -> Iterator[Any]:
         "a word of most documents": search("webster"),
         "a tag and a range": search("@kind:{k1} @time:[0 +inf]", "SORTBY", "time", "DESC"),
         "KNN": data.searches()[0],
-        "GROUPBY": encode("FT.AGGREGATE", "index", "*", "GROUPBY", 1, "@kind", "REDUCE", "AVG", 1, "@price")}
+        "GROUPBY of a tenth": encode("FT.AGGREGATE", "index", "@kind:{k1}", "GROUPBY", 1, "@owner",
+                                     "REDUCE", "AVG", 1, "@price")}
 
     def stored() -> int:
         return int(folder_bytes(lab.path("container")) - folder_bytes(lab.path("container/wal")))
