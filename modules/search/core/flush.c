@@ -101,10 +101,7 @@ static struct term **sort_terms(const struct inverter *inverter)
     if (items == NULL || sorted == NULL) return NULL;
     for (size_t i = 0; i < inverter->slot_count; i++) {
         const struct term *term = inverter->slots[i].term;
-        uint8_t front[sizeof(uint64_t)] = {0};
-        if (term == NULL) continue;
-        memcpy(front, term->text.at, term->text.size < sizeof front ? term->text.size : sizeof front);
-        items[count++] = (struct radix_item){load_u64_be(front), (uint32_t)i};
+        if (term != NULL) items[count++] = (struct radix_item){key_front(term->text), (uint32_t)i};
     }
     radix_sort(items, items + count, count);
     for (size_t first = 0, end = 0; first < count; first = end) {

@@ -67,7 +67,15 @@ static bool begin_merge(struct index *index, struct segments *segments, bool is_
 struct source {
     struct open_tree *tree;
     struct tree_entry entry;
+    uint64_t front; /* of its key */
 };
+
+static bool source_next(struct source *source)
+{
+    if (!open_tree_next(source->tree, &source->entry)) return false;
+    source->front = key_front(source->entry.key);
+    return true;
+}
 
 /* Copies chunks until the search has taken `until` steps, and at least one. Returns whether those were all. */
 static bool copy_chunks(struct index *index, const struct segments *segments, struct segment *target, uint64_t until)
@@ -82,7 +90,7 @@ static bool copy_chunks(struct index *index, const struct segments *segments, st
         source->tree = open_tree_new(search, &segments->at[i].tree);
         if (source->tree == NULL) return false;
         open_tree_seek(source->tree, target->next_key);
-        count += open_tree_next(source->tree, &source->entry);
+        count += source_next(source);
     }
     if (!segment_writer_begin(index, target, &writer)) return false;
     for (bool is_first = true; count > 0; is_first = false) {
@@ -90,12 +98,14 @@ static bool copy_chunks(struct index *index, const struct segments *segments, st
         struct bytes term;
         uint64_t first;
         for (struct source *source = sources + 1; source < sources + count; source++) {
-            if (bytes_compare(source->entry.key, least->entry.key) < 0) least = source;
+            bool is_less = source->front != least->front ? source->front < least->front
+                                                         : bytes_compare(source->entry.key, least->entry.key) < 0;
+            least = is_less ? source : least;
         }
         target->next_key = least->entry.key;
         if ((!is_first && search_steps(search) >= until) || !chunk_key_split(search, least->entry.key, &term, &first)) break;
         segment_writer_add(&writer, term, first, least->entry.value);
-        if (!open_tree_next(least->tree, &least->entry)) *least = sources[--count];
+        if (!source_next(least)) *least = sources[--count];
     }
     segment_writer_end(&writer);
     return count == 0;

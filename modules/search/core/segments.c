@@ -107,16 +107,28 @@ void segment_writer_add(
         writer->key.count = 0;
         append_bytes(search->work, &writer->key, term);
     }
+    /* A posting behind a copied one keeps its bytes, so such a run is copied at once. */
+    struct postings *chunk = &writer->chunk;
+    struct bytes run = {0};
     for (struct posting posting = {.number = first}; postings.size > 0;) {
         if (!posting_next(&postings, &posting) || posting.number < segment->first || posting.number >= segment->end) {
             (void)search_fail(search, ERR_CORRUPT);
             return;
         }
-        if (!is_in_use(writer, posting.number)) continue;
-        if (writer->chunk.bytes.count + posting.body.size > CHUNK_BYTES) write_chunk(writer);
-        postings_copy(search->work, &writer->chunk, &posting);
-        segment->postings++;
+        bool is_kept = is_in_use(writer, posting.number);
+        bool fits = chunk->bytes.count + run.size + posting.body.size <= CHUNK_BYTES;
+        segment->postings += is_kept;
+        if (is_kept && fits && run.at != NULL) {
+            run.size = (size_t)(postings.at - run.at);
+            chunk->last = posting.number;
+            continue;
+        }
+        append_bytes(search->work, &chunk->bytes, run);
+        run = bytes_of(is_kept ? postings.at : NULL, 0);
+        if (is_kept && !fits) write_chunk(writer);
+        if (is_kept) postings_copy(search->work, chunk, &posting);
     }
+    append_bytes(search->work, &chunk->bytes, run);
 }
 
 void segment_writer_end(struct segment_writer *writer)

@@ -54,4 +54,14 @@ void segment_writer_end(struct segment_writer *writer);
 /* Turns the first fresh documents into a new segment, for about so many steps (flush.c). */
 void segments_flush(struct index *index, struct segments *segments, uint64_t steps);
 
+/* Returns the first eight bytes as a number, which orders most keys without a call of memcmp(). */
+static inline uint64_t key_front(struct bytes key)
+{
+    if (key.size >= sizeof(uint64_t)) return load_u64_be(key.at);
+    uint64_t front = 0;
+    for (size_t i = 0; i < key.size; i++)
+        front |= (uint64_t)key.at[i] << (56 - 8 * i);
+    return front;
+}
+
 #endif
