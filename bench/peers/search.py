@@ -114,7 +114,7 @@ def query_cost(server: Server, commands: Sequence[bytes]) -> float:
 
 
 def search(query: str, *options: object) -> bytes:
-    return encode("FT.SEARCH", "index", query, "NOCONTENT", *options, "DIALECT", 2)
+    return bytes(encode("FT.SEARCH", "index", query, "NOCONTENT", *options, "DIALECT", 2))
 
 
 # --- text ---
@@ -182,7 +182,7 @@ ORDERS = ("SCHEMA", "owner", "TAG", "price", "NUMERIC", "SORTABLE", "kind", "TAG
 def order(number: int, size: int, *more: object) -> bytes:
     """An owner has 1,000 orders, each at another price. A tenth of all orders are of each kind."""
     price, owner = divmod(number, size // 1000)
-    return encode("HSET", f"doc:{number}", "owner", f"o{owner}", "price", price, "kind", f"k{number % 10}", "time", number, *more)
+    return bytes(encode("HSET", f"doc:{number}", "owner", f"o{owner}", "price", price, "kind", f"k{number % 10}", "time", number, *more))
 
 
 def shuffled(size: int) -> list[int]:
@@ -319,7 +319,7 @@ class VectorSet:
 def recall_of(address: str, commands: Sequence[bytes], exact: Any) -> float:
     """The last elements of each reply are the numbers of the vectors."""
     found = (map(int, reply[-NEAREST:]) for reply in replies_to(address, commands))
-    return statistics.mean(len(set(nearest).intersection(numbers)) / NEAREST for nearest, numbers in zip(exact["nearest"], found))
+    return sum(len(set(nearest).intersection(numbers)) for nearest, numbers in zip(exact["nearest"], found)) / int(QUERIES * NEAREST)
 
 
 def flat_rows(lab: Any) -> Iterator[Any]:
