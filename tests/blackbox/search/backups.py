@@ -48,7 +48,7 @@ def table_of(bucket: int, key: bytes) -> int | None:
 
 
 @contextlib.contextmanager
-def relay(node: Node, edit: Callable[[int, bytes, bytes], bytes]) -> Iterator[str]:
+def relay(node: Node, edit: Callable[[int, bytes, bytes], bytes], end_delay: float = 0) -> Iterator[str]:
     """Gives an address for `restore`. The node gets each entry as edit(bucket, key, entry) returns it."""
     class Relay(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -60,6 +60,7 @@ def relay(node: Node, edit: Callable[[int, bytes, bytes], bytes]) -> Iterator[st
                 head = 16 + 8 * expires
                 entry, body = body[:head + key_size + value_size], body[head + key_size + value_size:]
                 kept += edit(int.from_bytes(entry[head:head + 2], "big"), entry[head + 2:head + key_size], entry)
+            time.sleep(end_delay * ("step=end" in self.path))
             status, _, answer = node.http(self.command, self.path, kept + body)
             self.send_response(status)
             self.send_header("Content-Length", str(len(answer)))
@@ -140,7 +141,7 @@ def test_keys_expire_before_and_during_a_restore() -> None:
             time.sleep(0.001)
             return entry
 
-        with Node(args=TINY) as node, relay(node, delay) as address:
+        with Node(args=TINY) as node, relay(node, delay, end_delay=1) as address:
             client = node.client()
             if flags:
                 client.must("SET", "old", 1)
@@ -156,12 +157,19 @@ def test_keys_expire_before_and_during_a_restore() -> None:
 
 @labels("long")
 def test_a_quota_evicts_during_a_restore() -> None:
-    file, wanted = filled_backup(*[shop.good(number) for number in range(1000, 6000)])
-    with Node(args=TINY) as node:
+    """Only the first keys can be evicted, and they are gone before the catalog arrives."""
+    def await_eviction(bucket: int, key: bytes, entry: bytes) -> bytes:
+        if table_of(bucket, key) == 0 and not key[10:14].strip(b"\0"):
+            time.sleep(2)
+        return entry
+
+    first = [command for number in range(50) for command in (("HSET", f"good:0{number}", "price", 1), ("EXPIRE", f"good:0{number}", 9000))]
+    file, _ = filled_backup(*first, ("PERSIST", "good:1"), *[("SET", f"padding:{number}", bytes(10000)) for number in range(500)])
+    with Node(args=TINY) as node, relay(node, await_eviction) as address:
         client = node.client()
-        client.must("BUCKET", "SET", 0, "MAX_KEYS", 2500, "EVICTION", "allkeys-random")
-        duramen(node, "restore", "--in", file, "--allow-eviction")
-        eventually(lambda: client.must("DBSIZE") <= 2500, what="eviction")
+        client.must("BUCKET", "SET", 0, "MAX_KEYS", 100, "EVICTION", "volatile-random")
+        must("restore", "--in", file, "--node", address, "--allow-eviction")
+        check(client.must("KEYS", "good:0?*") == [])
         client.must("BUCKET", "SET", 0, "MAX_KEYS", 0)
         check(sorted(client.must("FT.SEARCH", "goods", "*", "NOCONTENT", "LIMIT", 0, 10000)[1:]) == sorted(client.must("KEYS", "good:*")))
         shop.stop_and_verify(node)
