@@ -200,7 +200,7 @@ BANNED_ALLOWED = tuple((name, STEPS_ALLOWED) for name in BANNED if name.startswi
 NAMES_ELSEWHERE = set(
     "COOP_TASKRUN MSG_PEEK SINGLE_ISSUER nng_stream nni_aio_begin submit_and_wait_timeout "  # the system's, libraries'
     "--cascade --grace-period --no-save --pipe "  # flags of other programs
-    "HYBRID PROFILE LANGUAGE_FIELD SCORE_FIELD "  # of Redis' search
+    "DOCNORM TFIDF HYBRID PROFILE LANGUAGE_FIELD SCORE_FIELD "  # of Redis' search
     "size_max snake_case x_internal.h x_internal".split()  # examples of docs/STYLE.md
 )
 

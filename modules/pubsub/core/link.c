@@ -14,8 +14,8 @@
  * greater id when it starts, and when it gives the streams up. Whenever either id changes, both sides forget all and
  * begin at offset 0 with all of their interests. No pair of ids is used twice, so no message is taken twice.
  *
- * Bytes are received in order only. A sender that hears nothing asks with an empty packet, and sends again only when the
- * receiver has said that it lacks something: nothing piles up for a node that hangs. Links that carry nothing are
+ * Bytes are received in order only. A sender that hears nothing asks with an empty packet, and sends again only when
+ * the receiver has said that it lacks something: nothing piles up for a node that hangs. Links that carry nothing are
  * silent.
  *
  *     acked <= sent <= acked + bytes in `out`,  taken <= received */
