@@ -114,7 +114,7 @@ def query_cost(server: Server, commands: Sequence[bytes]) -> float:
 
 
 def search(query: str, *options: object) -> bytes:
-    return encode("FT.SEARCH", "index", query, "NOCONTENT", *options, "DIALECT", 2)
+    return bytes(encode("FT.SEARCH", "index", query, "NOCONTENT", *options, "DIALECT", 2))
 
 
 # --- text ---
@@ -182,7 +182,7 @@ ORDERS = ("SCHEMA", "owner", "TAG", "price", "NUMERIC", "SORTABLE", "kind", "TAG
 def order(number: int, size: int, *more: object) -> bytes:
     """An owner has 1,000 orders, each at another price. A tenth of all orders are of each kind."""
     price, owner = divmod(number, size // 1000)
-    return encode("HSET", f"doc:{number}", "owner", f"o{owner}", "price", price, "kind", f"k{number % 10}", "time", number, *more)
+    return bytes(encode("HSET", f"doc:{number}", "owner", f"o{owner}", "price", price, "kind", f"k{number % 10}", "time", number, *more))
 
 
 def shuffled(size: int) -> list[int]:
@@ -218,8 +218,8 @@ def scale_rows(lab: Any) -> Iterator[Any]:
 
 
 def recovery_rows(lab: Any) -> Iterator[Any]:
-    """The leader is killed right after a write, which the first result must have. The longest round counts, since only the first
-    start has the load in its WAL."""
+    """The leader is stopped right after a write, which the first result must have. The first kill comes at the end of the load, so
+    that start replays a long WAL. The longest round counts."""
     size, written = scaled(lab, 1_000_000, 1000), itertools.count(101)
     query = search("@owner:{o0} @price:[0 99] @note:(parcel)")
 
@@ -232,10 +232,10 @@ def recovery_rows(lab: Any) -> Iterator[Any]:
             raise Failure(f"a search must find {total} documents, and gave {reply}")
         return True
 
-    def recover(leader: Any, asked: Any) -> float:
+    def recover(leader: Any, asked: Any, number: int = signal.SIGKILL) -> float:
         total = next(written)
         ask(leader.resp, "HSET", f"late:{total}", "owner", "o0", "price", 0, "note", "parcel")
-        leader.kill()
+        lab.stop(leader.process, number)
         began = time.monotonic()
         if asked is leader:
             with on_core(0):
@@ -264,7 +264,8 @@ def recovery_rows(lab: Any) -> Iterator[Any]:
         first = cluster.nodes[0]
         ask(first.resp, "FT.CREATE", "index", *ORDERS, "note", "TEXT")
         load(first.resp, in_batches(order(number, size, "note", f"parcel w{number % 9973} x{number % 101}") for number in range(size)), 8)
-        yield row("a start after SIGKILL", [recover(first, first) for _ in range(lab.rounds)])
+        yield row("a start after SIGKILL", [recover(first, first)])
+        yield row("a start after SIGTERM", [recover(first, first, signal.SIGTERM) for _ in range(lab.rounds)])
         for i in 1, 2:
             cluster.nodes.append(Node(lab, f"recovery{i + 1}", i))
             with on_core(0):
@@ -318,7 +319,7 @@ class VectorSet:
 def recall_of(address: str, commands: Sequence[bytes], exact: Any) -> float:
     """The last elements of each reply are the numbers of the vectors."""
     found = (map(int, reply[-NEAREST:]) for reply in replies_to(address, commands))
-    return statistics.mean(len(set(nearest).intersection(numbers)) / NEAREST for nearest, numbers in zip(exact["nearest"], found))
+    return sum(len(set(nearest).intersection(numbers)) for nearest, numbers in zip(exact["nearest"], found)) / int(QUERIES * NEAREST)
 
 
 def flat_rows(lab: Any) -> Iterator[Any]:
@@ -395,7 +396,8 @@ def large_rows(lab: Any) -> Iterator[Any]:
         "a word of most documents": search("webster"),
         "a tag and a range": search("@kind:{k1} @time:[0 +inf]", "SORTBY", "time", "DESC"),
         "KNN": data.searches()[0],
-        "GROUPBY": encode("FT.AGGREGATE", "index", "*", "GROUPBY", 1, "@kind", "REDUCE", "AVG", 1, "@price")}
+        "GROUPBY of a tenth": encode("FT.AGGREGATE", "index", "@kind:{k1}", "GROUPBY", 1, "@owner",
+                                     "REDUCE", "AVG", 1, "@price")}
 
     def stored() -> int:
         return int(folder_bytes(lab.path("container")) - folder_bytes(lab.path("container/wal")))
