@@ -19,7 +19,8 @@ static bool goes_on(void *ctx)
 {
     struct search_call *running = ctx;
     const struct call *call = running->call;
-    running->has_timed_out = running->deadline_ns != 0 && op_clock_ns(call->host) >= running->deadline_ns;
+    running->has_timed_out =
+        running->deadline_ns != 0 && op_clock_ns(call->host) >= running->deadline_ns;
     running->is_killed = !call_goes_on(call);
     return !running->has_timed_out && !running->is_killed;
 }
@@ -52,7 +53,8 @@ static void reply_failure(struct search_call *running, enum err err)
 void search_call_run(struct call *call, void (*run)(struct search_call *running))
 {
     struct op_host *host = call->host;
-    struct search_call running = {.call = call, .store = bucket_store_of(host, call->view, call->bucket)};
+    struct search_call running = {
+        .call = call, .store = bucket_store_of(host, call->view, call->bucket)};
     struct work_limits limits = call_work_limits(call);
     size_t before = answer_size(&call->answer);
     bool may_be_killed = !in_read_phase() && host->busy.script == NULL && !call->in_exec;
@@ -95,7 +97,8 @@ void search_call_wait(struct search_call *running)
     search_schedule(call->host, call->bucket, NUDGE_MS);
     enum err err = search_upkeep_error(call->host, call->bucket);
     if (err != OK) {
-        answer_error(&call->answer, ANSWER_AGAIN, "the index is incomplete, and building it fails: %s", err_text(err));
+        answer_error(&call->answer, ANSWER_AGAIN,
+            "the index is incomplete, and building it fails: %s", err_text(err));
         return;
     }
     call_retry(call, RETRY_BUILD);
@@ -126,7 +129,8 @@ static const struct bytes *forbidden_prefix(
     if (client_may_all(call->client)) return NULL;
     struct sight sight = sight_of(call->client, call->command, call->bucket);
     for (size_t i = 0; i < prefixes->count; i++) {
-        if (!sight_has_prefix(&sight, prefixes->at[i], (enum acl_access)(access & ACCESS_READ_WRITE)))
+        if (!sight_has_prefix(
+                &sight, prefixes->at[i], (enum acl_access)(access & ACCESS_READ_WRITE)))
             return &prefixes->at[i];
     }
     return NULL;
@@ -159,7 +163,8 @@ struct catalog_entry *search_call_find(
     struct search_call *running, struct bytes name, const char *absent)
 {
     struct catalog_entry *entry = catalog_lookup(&running->catalog, name);
-    if (entry != NULL) return search_call_demand(running, &entry->prefixes, ACCESS_READ) ? entry : NULL;
+    if (entry != NULL)
+        return search_call_demand(running, &entry->prefixes, ACCESS_READ) ? entry : NULL;
     if (absent != NULL) (void)search_refuse(&running->search, "%s", absent);
     (void)search_refuse(&running->search, "%.*s: no such index", SHOWN(name));
     return NULL;
@@ -285,34 +290,40 @@ const struct command commands_search[] = {
         "[SCORE score] [STOPWORDS count word...] [SKIPINITIALSCAN] SCHEMA definition...",
         "8.0.0", "O(N) for N keys with the prefixes, in the background",
         "Create an index of hashes or JSON documents", .kind = KIND_INDEX},
-    {"ft.alter", -5, WRITES, run_alter_index, "index [SKIPINITIALSCAN] SCHEMA ADD definition...", "8.0.0",
-        "O(N) for N documents, in the background", "Add fields to an index", .kind = KIND_INDEX},
-    {"ft.dropindex", -2, REMOVES, run_drop_index, "index [DD]", "8.0.0", "O(1), or O(N) for N documents with DD",
-        "Delete an index, and with DD its documents", .kind = KIND_INDEX, .variant = DROP_KEEPS_DOCUMENTS},
+    {"ft.alter", -5, WRITES, run_alter_index, "index [SKIPINITIALSCAN] SCHEMA ADD definition...",
+        "8.0.0", "O(N) for N documents, in the background", "Add fields to an index",
+        .kind = KIND_INDEX},
+    {"ft.dropindex", -2, REMOVES, run_drop_index, "index [DD]", "8.0.0",
+        "O(1), or O(N) for N documents with DD", "Delete an index, and with DD its documents",
+        .kind = KIND_INDEX, .variant = DROP_KEEPS_DOCUMENTS},
     {"ft.drop", -2, REMOVES, run_drop_index, "index [KEEPDOCS]", "8.0.0", "O(N) for N documents",
         "Delete an index and its documents", .kind = KIND_INDEX, .variant = DROP_DELETES_DOCUMENTS},
-    {"ft.aliasadd", 3, WRITES, run_alias, "alias index", "8.0.0", "O(1)", "Give an index a further name",
-        .kind = KIND_INDEX, .variant = ALIAS_ADD},
+    {"ft.aliasadd", 3, WRITES, run_alias, "alias index", "8.0.0", "O(1)",
+        "Give an index a further name", .kind = KIND_INDEX, .variant = ALIAS_ADD},
     {"ft.aliasupdate", 3, WRITES, run_alias, "alias index", "8.0.0", "O(1)",
         "Add an alias, or move it to another index", .kind = KIND_INDEX, .variant = ALIAS_UPDATE},
-    {"ft.aliasdel", 2, REMOVES, run_alias, "alias", "8.0.0", "O(1)", "Delete an alias", .kind = KIND_INDEX,
-        .variant = ALIAS_DELETE},
-    {"ft._list", 1, COMMAND_READ | COMMAND_KEYSPACE, SPECS(VISIBLE_KEYS), run_list_indexes, "", "8.0.0",
-        "O(N) for N indexes", "List the indexes of the bucket", .hooks = &list_hooks,
+    {"ft.aliasdel", 2, REMOVES, run_alias, "alias", "8.0.0", "O(1)", "Delete an alias",
+        .kind = KIND_INDEX, .variant = ALIAS_DELETE},
+    {"ft._list", 1, COMMAND_READ | COMMAND_KEYSPACE, SPECS(VISIBLE_KEYS), run_list_indexes, "",
+        "8.0.0", "O(N) for N indexes", "List the indexes of the bucket", .hooks = &list_hooks,
         .categories = "@read @search @slow"},
-    {"ft.info", 2, READS, run_info_index, "index", "8.0.0", "O(1)", "Describe an index", .kind = KIND_INDEX},
+    {"ft.info", 2, READS, run_info_index, "index", "8.0.0", "O(1)", "Describe an index",
+        .kind = KIND_INDEX},
     {"ft.tagvals", 3, READS, run_tagvals, "index field", "8.0.0", "O(N) for N distinct tags",
         "List the values of a tag field", .kind = KIND_INDEX},
     {"ft.search", -3, READS, run_search,
-        "index query [NOCONTENT] [WITHSCORES] [WITHSORTKEYS] [INKEYS count key...] [INFIELDS count field...] "
-        "[RETURN count (field [AS name])...] [SORTBY field [ASC|DESC]] [LIMIT offset count] " QUERY_OPTIONS,
+        "index query [NOCONTENT] [WITHSCORES] [WITHSORTKEYS] [INKEYS count key...] [INFIELDS count "
+        "field...] "
+        "[RETURN count (field [AS name])...] [SORTBY field [ASC|DESC]] [LIMIT offset "
+        "count] " QUERY_OPTIONS,
         "8.0.0", "O(N) for N matches", "Find documents", .kind = KIND_INDEX},
     {"ft.aggregate", -3, READS, run_aggregate,
-        "index query [step...] [WITHCURSOR [COUNT count] [MAXIDLE milliseconds]] " QUERY_OPTIONS, "8.0.0",
-        "O(N) for N matches", "Find documents, and group, compute and sort their fields", .kind = KIND_INDEX,
-        .writes_with = "withcursor"},
+        "index query [step...] [WITHCURSOR [COUNT count] [MAXIDLE milliseconds]] " QUERY_OPTIONS,
+        "8.0.0", "O(N) for N matches", "Find documents, and group, compute and sort their fields",
+        .kind = KIND_INDEX, .writes_with = "withcursor"},
     {CONTAINER_ROW("ft.cursor", "8.0.0", "Read the rows of FT.AGGREGATE in batches")},
-    CURSOR_ROW("ft.cursor|read", -4, run_cursor_read, "index cursor [COUNT count]", "Return the next rows of a cursor"),
+    CURSOR_ROW("ft.cursor|read", -4, run_cursor_read, "index cursor [COUNT count]",
+        "Return the next rows of a cursor"),
     CURSOR_ROW("ft.cursor|del", 4, run_cursor_delete, "index cursor", "Delete a cursor"),
     {HELP_ROW("ft.cursor|help", "8.0.0")},
     {0},

@@ -149,8 +149,10 @@ static void aggregate(struct search_call *running)
     if (!search_ok(search)) return;
     batch_end(&reply.batch, cursor.total, pipeline.is_counted);
     /* a user who may not write the documents must not have them evicted either */
-    if (reply.later.size > 0 && !exec_hooks.quota_has_room(call->host, call->bucket, reply.later.size) &&
-        !search_call_may_use(running, &catalog_lookup(&running->catalog, call->argv[1])->prefixes, ACCESS_WRITE))
+    if (reply.later.size > 0 &&
+        !exec_hooks.quota_has_room(call->host, call->bucket, reply.later.size) &&
+        !search_call_may_use(
+            running, &catalog_lookup(&running->catalog, call->argv[1])->prefixes, ACCESS_WRITE))
         (void)search_refuse(search, "OOM the bucket's quota has no room for the cursor");
     if (reply.later.size > 0) {
         /* JavaScript and Lua read the id as a double. */

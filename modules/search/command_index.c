@@ -37,7 +37,8 @@ static void create(struct search_call *running)
     struct search *search = &running->search;
     struct schema schema;
     if (!schema_parse(search_call_arguments(running, 2), &schema)) return;
-    struct name_list prefixes = {(struct bytes *)(uintptr_t)schema.prefixes.at, schema.prefixes.count, 0};
+    struct name_list prefixes = {
+        (struct bytes *)(uintptr_t)schema.prefixes.at, schema.prefixes.count, 0};
     if (!search_call_demand(running, &prefixes, ACCESS_READ)) return;
     if (catalog_lookup(&running->catalog, call->argv[1]) != NULL) {
         (void)search_refuse(search, "Index already exists");
@@ -62,10 +63,13 @@ static void alter(struct search_call *running)
 {
     struct search *search = &running->search;
     struct arguments arguments = search_call_arguments(running, 2);
-    const struct catalog_entry *entry = search_call_find(running, running->call->argv[1], unknown_index);
+    const struct catalog_entry *entry =
+        search_call_find(running, running->call->argv[1], unknown_index);
     bool skips_existing = arguments_accept(&arguments, "skipinitialscan");
-    if (!arguments_accept(&arguments, "schema")) (void)search_refuse(search, "ALTER must be followed by SCHEMA");
-    if (!arguments_accept(&arguments, "add")) (void)search_refuse(search, "Unknown action passed to ALTER SCHEMA");
+    if (!arguments_accept(&arguments, "schema"))
+        (void)search_refuse(search, "ALTER must be followed by SCHEMA");
+    if (!arguments_accept(&arguments, "add"))
+        (void)search_refuse(search, "Unknown action passed to ALTER SCHEMA");
     if (arguments.count == 0) (void)search_refuse(search, "No fields provided");
     struct index *index = search_ok(search) ? index_open(search, entry) : NULL;
     if (index != NULL) index_alter(index, arguments, skips_existing);
@@ -98,8 +102,9 @@ static void drop(struct search_call *running)
     struct call *call = running->call;
     struct search *search = &running->search;
     struct arguments arguments = search_call_arguments(running, 2);
-    bool deletes = call->command->variant == DROP_DELETES_DOCUMENTS ? !arguments_accept(&arguments, "keepdocs")
-                                                                    : arguments_accept(&arguments, "dd");
+    bool deletes = call->command->variant == DROP_DELETES_DOCUMENTS
+        ? !arguments_accept(&arguments, "keepdocs")
+        : arguments_accept(&arguments, "dd");
     /* some clients send an empty argument in place of the option */
     if (arguments.count > 1 || (arguments.count == 1 && arguments.at[0].size > 0))
         (void)search_refuse(search, "Unknown argument");
@@ -137,8 +142,10 @@ static void alias(struct search_call *running)
     if (target != NULL && !bytes_equal(target->name, call->argv[2]))
         (void)search_refuse(search, "Unknown index name (or name is an alias itself)");
     if (variant == ALIAS_DELETE && !is_alias) (void)search_refuse(search, "Alias does not exist");
-    if (old != NULL && (variant == ALIAS_ADD || !is_alias)) (void)search_refuse(search, "Alias already exists");
-    if (is_alias && search_call_demand(running, &old->prefixes, ACCESS_READ)) remove_name(&old->aliases, name);
+    if (old != NULL && (variant == ALIAS_ADD || !is_alias))
+        (void)search_refuse(search, "Alias already exists");
+    if (is_alias && search_call_demand(running, &old->prefixes, ACCESS_READ))
+        remove_name(&old->aliases, name);
     if (target != NULL && WORK_ROOM(search->work, &target->aliases, 1))
         target->aliases.at[target->aliases.count++] = name;
     catalog_save(search, &running->catalog);

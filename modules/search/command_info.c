@@ -61,7 +61,8 @@ static void answer_attribute(struct answer *answer, const struct field *field)
     uint32_t flags = field->flags;
     if (field->type == FIELD_NUMERIC && (flags & FIELD_SORTABLE) != 0) flags |= FIELD_UNF;
     uint64_t flag_count = (uint64_t)__builtin_popcount(flags);
-    uint64_t pairs = 3 + (field->type == FIELD_VECTOR ? 4u + 2u * vector->is_hnsw : field->type <= FIELD_TAG);
+    uint64_t pairs =
+        3 + (field->type == FIELD_VECTOR ? 4u + 2u * vector->is_hnsw : field->type <= FIELD_TAG);
     if (answer->format->version >= 3) {
         answer_map(answer, pairs + 1);
     } else {
@@ -71,7 +72,8 @@ static void answer_attribute(struct answer *answer, const struct field *field)
     text_field(answer, "attribute", field->name);
     word_field(answer, "type", field_type_names[field->type]);
     if (field->type == FIELD_TEXT) real_field(answer, "WEIGHT", field->weight);
-    if (field->type == FIELD_TAG) text_field(answer, "SEPARATOR", bytes_of(&field->separator, field->separator != 0));
+    if (field->type == FIELD_TAG)
+        text_field(answer, "SEPARATOR", bytes_of(&field->separator, field->separator != 0));
     if (field->type == FIELD_VECTOR) {
         word_field(answer, "algorithm", vector->is_hnsw ? "HNSW" : "FLAT");
         word_field(answer, "data_type", vector_element_names[vector->element]);
@@ -88,7 +90,8 @@ static void answer_definition(struct answer *answer, const struct schema *schema
 {
     list_field(answer, "index_options", (uint64_t)__builtin_popcount(schema->options));
     answer_flags(answer, schema->options, index_option_names);
-    bool has_filter = schema->filter.size > 0, has_language = strcmp(schema->language, "english") != 0;
+    bool has_filter = schema->filter.size > 0,
+         has_language = strcmp(schema->language, "english") != 0;
     map_field(answer, "index_definition", 3u + has_filter + has_language);
     word_field(answer, "key_type", schema->type == TYPE_HASH ? "HASH" : "JSON");
     list_field(answer, "prefixes", schema->prefixes.count);
@@ -115,7 +118,8 @@ static void answer_sizes(struct answer *answer, struct index *index, uint64_t do
     }
     for (size_t i = 0; i < index->schema.fields.count; i++) {
         const struct field *field = &index->schema.fields.at[i];
-        if (field->type == FIELD_VECTOR) vector_bytes += documents * vector_stored_size(&field->vector);
+        if (field->type == FIELD_VECTOR)
+            vector_bytes += documents * vector_stored_size(&field->vector);
     }
     integer_field(answer, "num_docs", documents);
     integer_field(answer, "max_doc_id", index->state.next_number);
@@ -124,9 +128,11 @@ static void answer_sizes(struct answer *answer, struct index *index, uint64_t do
     real_field(answer, "inverted_sz_mb", (double)bytes / megabyte);
     real_field(answer, "vector_index_sz_mb", (double)vector_bytes / megabyte);
     integer_field(answer, "total_inverted_index_blocks", 0);
-    ZERO_FIELDS(answer, "offset_vectors_sz_mb", "doc_table_size_mb", "sortable_values_size_mb", "key_table_size_mb",
-        "tag_overhead_sz_mb", "text_overhead_sz_mb", "total_index_memory_sz_mb", "geoshapes_sz_mb");
-    real_field(answer, "records_per_doc_avg", documents > 0 ? (double)postings / (double)documents : 0);
+    ZERO_FIELDS(answer, "offset_vectors_sz_mb", "doc_table_size_mb", "sortable_values_size_mb",
+        "key_table_size_mb", "tag_overhead_sz_mb", "text_overhead_sz_mb",
+        "total_index_memory_sz_mb", "geoshapes_sz_mb");
+    real_field(
+        answer, "records_per_doc_avg", documents > 0 ? (double)postings / (double)documents : 0);
     real_field(answer, "bytes_per_record_avg", postings > 0 ? (double)bytes / (double)postings : 0);
     ZERO_FIELDS(answer, "offsets_per_term_avg", "offset_bits_per_record_avg");
 }
@@ -159,7 +165,8 @@ static void answer_progress(struct search_call *running, struct index *index)
         integer_field(answer, name, 0);
 }
 
-static void answer_failure(struct answer *answer, const struct index_failure *failure, uint64_t more_pairs)
+static void answer_failure(
+    struct answer *answer, const struct index_failure *failure, uint64_t more_pairs)
 {
     const struct bytes none = bytes_of_text("N/A");
     map_field(answer, "Index Errors", 3 + more_pairs);
@@ -182,7 +189,8 @@ static void describe(struct search_call *running)
 {
     enum { FIELDS = 34 };
     struct answer *answer = &running->call->answer;
-    const struct catalog_entry *entry = search_call_find(running, running->call->argv[1], "Unknown index name: not found");
+    const struct catalog_entry *entry =
+        search_call_find(running, running->call->argv[1], "Unknown index name: not found");
     struct index *index = entry != NULL ? index_open(&running->search, entry) : NULL;
     const struct index_failure *failures = index != NULL ? index_failures(index) : NULL;
     if (failures == NULL) return;
@@ -194,7 +202,8 @@ static void describe(struct search_call *running)
     integer_field(answer, "hash_indexing_failures", failures[schema->fields.count].count);
     ZERO_FIELDS(answer, "total_indexing_time");
     answer_progress(running, index);
-    if (schema->stop_words.are_given) list_field(answer, "stopwords_list", schema->stop_words.count);
+    if (schema->stop_words.are_given)
+        list_field(answer, "stopwords_list", schema->stop_words.count);
     for (size_t i = 0; schema->stop_words.are_given && i < schema->stop_words.count; i++)
         answer_bytes(answer, schema->stop_words.at[i]);
     answer_failure(answer, &failures[schema->fields.count], 1);

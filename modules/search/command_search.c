@@ -32,8 +32,10 @@ static void parse_return(struct arguments *arguments, struct request *request)
     request->returns_none = list.count == 0;
     while (arguments_left(&list)) {
         struct returned field = {.path = arguments_text(&list, "RETURN")};
-        field.name = list.count > 1 && arguments_accept(&list, "as") ? arguments_text(&list, "AS") : field.path;
-        if (WORK_ROOM(list.search->work, &request->fields, 1)) request->fields.at[request->fields.count++] = field;
+        field.name = list.count > 1 && arguments_accept(&list, "as") ? arguments_text(&list, "AS")
+                                                                     : field.path;
+        if (WORK_ROOM(list.search->work, &request->fields, 1))
+            request->fields.at[request->fields.count++] = field;
     }
 }
 
@@ -41,7 +43,8 @@ static void parse_limit(struct arguments *arguments, struct request *request)
 {
     request->offset = arguments_integer(arguments, "LIMIT", INT64_MAX);
     uint64_t count = arguments_integer(arguments, "LIMIT", INT64_MAX);
-    if (count > RESULTS_MAX) (void)search_refuse(arguments->search, "LIMIT exceeds maximum of %d", RESULTS_MAX);
+    if (count > RESULTS_MAX)
+        (void)search_refuse(arguments->search, "LIMIT exceeds maximum of %d", RESULTS_MAX);
     if (request->offset > RESULTS_MAX)
         (void)search_refuse(arguments->search, "OFFSET exceeds maximum of %d", RESULTS_MAX);
     request->ranking.most = count > 0 ? request->offset + count : 0;
@@ -49,7 +52,8 @@ static void parse_limit(struct arguments *arguments, struct request *request)
 
 static void parse_option(struct arguments *arguments, struct request *request)
 {
-    static const char *const lacking[] = {"summarize", "highlight", "explainscore", "payload", "expander", "format", NULL};
+    static const char *const lacking[] = {
+        "summarize", "highlight", "explainscore", "payload", "expander", "format", NULL};
     if (arguments_accept(arguments, "nocontent")) {
         request->has_content = false;
     } else if (arguments_accept(arguments, "withscores")) {
@@ -64,9 +68,12 @@ static void parse_option(struct arguments *arguments, struct request *request)
         parse_limit(arguments, request);
     } else if (arguments_accept(arguments, "sortby")) {
         request->ranking.sort_by = without_at(arguments_text(arguments, "SORTBY"));
-        request->ranking.is_descending = !arguments_accept(arguments, "asc") && arguments_accept(arguments, "desc");
-    } else if (!arguments_accept(arguments, "withcount") && !arguments_accept(arguments, "withoutcount") &&
-        !query_option_parse(arguments, &request->options) && !query_filter_parse(arguments, &request->options) &&
+        request->ranking.is_descending =
+            !arguments_accept(arguments, "asc") && arguments_accept(arguments, "desc");
+    } else if (!arguments_accept(arguments, "withcount") &&
+        !arguments_accept(arguments, "withoutcount") &&
+        !query_option_parse(arguments, &request->options) &&
+        !query_filter_parse(arguments, &request->options) &&
         !arguments_refuse_lacking(arguments, lacking)) {
         (void)search_refuse(arguments->search, "Unknown argument `%.*s`", SHOWN(arguments->at[0]));
     }
@@ -98,30 +105,37 @@ static void add_field(void *ctx, struct bytes name, struct bytes value)
 static struct cell returned_cell(struct hit *hit, struct bytes path)
 {
     const struct field *field = schema_find(&hit->index->schema, path);
-    bool is_parsed = field != NULL && field->type == FIELD_NUMERIC && (field->flags & FIELD_SORTABLE) != 0 &&
-        hit->index->schema.type == TYPE_HASH;
+    bool is_parsed = field != NULL && field->type == FIELD_NUMERIC &&
+        (field->flags & FIELD_SORTABLE) != 0 && hit->index->schema.type == TYPE_HASH;
     struct cell text = hit_get_text(hit, path), number = is_parsed ? hit_get(hit, path) : text;
     char room[NUMBER_TEXT_MAX];
     double shown;
     /* unless that would lose digits */
-    return number.kind == CELL_NUMBER && number_parse(number_text(number.number, room), &shown) && shown == number.number
+    return number.kind == CELL_NUMBER && number_parse(number_text(number.number, room), &shown) &&
+            shown == number.number
         ? number
         : text;
 }
 
-static void answer_content(const struct search_call *running, const struct request *request, struct hit *hit)
+static void answer_content(
+    const struct search_call *running, const struct request *request, struct hit *hit)
 {
     struct answer *answer = &running->call->answer;
     struct content content = {.running = running, .answer = answer};
     size_t place = answer_array_begin(answer);
-    for (size_t i = 0; i < request->fields.count; i++)
-        add_cell(&content, request->fields.at[i].name, returned_cell(hit, request->fields.at[i].path));
+    for (size_t i = 0; i < request->fields.count; i++) {
+        add_cell(
+            &content, request->fields.at[i].name, returned_cell(hit, request->fields.at[i].path));
+    }
     if (request->fields.count == 0) {
-        for (size_t i = 0; i < hit->query->distances.count; i++)
-            add_cell(&content, hit->query->distances.at[i]->name, hit_get(hit, hit->query->distances.at[i]->name));
+        for (size_t i = 0; i < hit->query->distances.count; i++) {
+            add_cell(&content, hit->query->distances.at[i]->name,
+                hit_get(hit, hit->query->distances.at[i]->name));
+        }
         /* Redis also returns the field that it sorts by, under its name in the schema. */
         struct bytes sort_by = request->ranking.sort_by;
-        const struct field *field = sort_by.at != NULL ? schema_find(&hit->index->schema, sort_by) : NULL;
+        const struct field *field =
+            sort_by.at != NULL ? schema_find(&hit->index->schema, sort_by) : NULL;
         if (field != NULL && !bytes_equal(field->name, field->path))
             add_cell(&content, field->name, returned_cell(hit, field->name));
         hit_each_field(hit, add_field, &content);
@@ -138,14 +152,15 @@ static void answer_sort_key(struct answer *answer, struct work *work, const stru
         return;
     }
     append_bytes(work, &text, bytes_of_text(key->kind == CELL_NUMBER ? "#" : "$"));
-    append_bytes(work, &text, key->kind == CELL_NUMBER ? number_text(key->number, room) : key->text);
+    append_bytes(
+        work, &text, key->kind == CELL_NUMBER ? number_text(key->number, room) : key->text);
     answer_bytes(answer, byte_array_view(&text));
 }
 
 static uint64_t values_of_result(const struct request *request)
 {
-    return 1 + (uint64_t)request->ranking.needs_scores + request->with_payloads + request->with_sort_keys +
-        request->has_content;
+    return 1 + (uint64_t)request->ranking.needs_scores + request->with_payloads +
+        request->with_sort_keys + request->has_content;
 }
 
 /* RESP 2 has the values of a result without their names. Returns `is_wanted`. */
@@ -155,18 +170,20 @@ static bool begin_value(struct answer *answer, bool is_wanted, const char *name)
     return is_wanted;
 }
 
-static void answer_result(
-    const struct search_call *running, const struct request *request, const struct ranked *ranked, struct hit *hit)
+static void answer_result(const struct search_call *running, const struct request *request,
+    const struct ranked *ranked, struct hit *hit)
 {
     struct answer *answer = &running->call->answer;
     bool is_map = answer->format->version >= 3;
     if (is_map) answer_map(answer, values_of_result(request) + 1);
     if (begin_value(answer, true, "id")) answer_bytes(answer, hit_key(hit));
-    if (begin_value(answer, request->ranking.needs_scores, "score")) answer_number(answer, ranked->score);
+    if (begin_value(answer, request->ranking.needs_scores, "score"))
+        answer_number(answer, ranked->score);
     if (begin_value(answer, request->with_payloads, "payload")) answer_null(answer);
     if (begin_value(answer, request->with_sort_keys, "sortkey"))
         answer_sort_key(answer, hit->index->search->scratch, &ranked->sort_key);
-    if (begin_value(answer, request->has_content, "extra_attributes")) answer_content(running, request, hit);
+    if (begin_value(answer, request->has_content, "extra_attributes"))
+        answer_content(running, request, hit);
     if (begin_value(answer, is_map, "values")) answer_array(answer, 0);
 }
 
@@ -175,20 +192,25 @@ static void find(struct search_call *running)
     struct call *call = running->call;
     struct search *search = &running->search;
     struct answer *answer = &call->answer;
-    struct request request = {.options = QUERY_OPTIONS_DEFAULT, .ranking.most = RESULTS_DEFAULT, .has_content = true};
+    struct request request = {
+        .options = QUERY_OPTIONS_DEFAULT, .ranking.most = RESULTS_DEFAULT, .has_content = true};
     struct query query;
     struct index *index = search_call_open(running, call->argv[1]);
-    for (struct arguments arguments = search_call_arguments(running, 3); arguments_left(&arguments);)
+    for (struct arguments arguments = search_call_arguments(running, 3);
+        arguments_left(&arguments);)
         parse_option(&arguments, &request);
     request.has_content &= !request.returns_none;
-    if (!search_ok(search) || !search_call_parse(running, index, call->argv[2], &request.options, &query)) return;
+    if (!search_ok(search) ||
+        !search_call_parse(running, index, call->argv[2], &request.options, &query))
+        return;
     struct bytes sort_by = request.ranking.sort_by;
     if (sort_by.at != NULL && !hit_has_property(index, &query, sort_by)) {
         (void)search_refuse(search, "Property `%.*s` not loaded nor in schema", SHOWN(sort_by));
         return;
     }
-    struct ranked_list list = request.ranking.most > 0 ? query_rank(index, &query, &request.ranking)
-                                                       : (struct ranked_list){.total = query_count(index, &query)};
+    struct ranked_list list = request.ranking.most > 0
+        ? query_rank(index, &query, &request.ranking)
+        : (struct ranked_list){.total = query_count(index, &query)};
     uint64_t count = list.count > request.offset ? list.count - request.offset : 0;
     if (answer->format->version >= 3) {
         answer_results_begin(answer);
@@ -203,7 +225,8 @@ static void find(struct search_call *running)
         answer_result(running, &request, &list.at[i], &hit);
         scratch_release(search, mark);
     }
-    if (!search_call_overflows(running) && answer->format->version >= 3) answer_results_end(answer, list.total);
+    if (!search_call_overflows(running) && answer->format->version >= 3)
+        answer_results_end(answer, list.total);
 }
 
 void run_search(struct call *call)

@@ -19,7 +19,8 @@ static enum err skip_mark(struct node *node)
     struct key_mark mark = node_txn_first_mark(node);
     struct value value;
     node_txn_take_mark(node);
-    bool has_expired = node_get(node, NODE_PENDING, mark.bucket, mark.key, &value) == ERR_NOT_FOUND &&
+    bool has_expired =
+        node_get(node, NODE_PENDING, mark.bucket, mark.key, &value) == ERR_NOT_FOUND &&
         node_get(node, NODE_COMMITTED, mark.bucket, mark.key, &value) == ERR_NOT_FOUND;
     return has_expired || node_txn_flag_stale(node, mark.bucket) ? OK : ERR_AGAIN;
 }
@@ -56,7 +57,8 @@ static enum err index_marked(struct op_host *host, struct call *call, size_t *wr
     struct work_limits limits = call != NULL ? call_work_limits(call) : (struct work_limits){0};
     while (node_txn_has_marks(node)) {
         struct search search;
-        struct bucket_store store = bucket_store_of(host, NODE_PENDING, node_txn_first_mark(node).bucket);
+        struct bucket_store store =
+            bucket_store_of(host, NODE_PENDING, node_txn_first_mark(node).bucket);
         store.call = call;
         if (exec_hooks.lacks_pages(host, store.range, store.bucket)) {
             TRY(skip_mark(node));
@@ -80,7 +82,8 @@ void search_index_command(struct call *call, size_t before)
     size_t written = 0;
     if (call->abort || call->answer.error != ANSWER_SOUND) return;
     enum err err = index_marked(call->host, call, &written);
-    enum err room = written > UNCHECKED_BYTES ? command_admit(call->node, call->command, written) : OK;
+    enum err room =
+        written > UNCHECKED_BYTES ? command_admit(call->node, call->command, written) : OK;
     if (err == OK && room == OK) return;
     answer_back(&call->answer, before);
     if (err != OK) {
@@ -117,6 +120,7 @@ bool search_has_garbage(struct op_host *host, uint16_t bucket)
 {
     struct catalog catalog;
     uint16_t range = node_bucket_range(host->node, bucket);
-    return range != 0 && node_serves(host->node, range) && search_upkeep_error(host, bucket) == OK &&
-        read_catalog(host, bucket, &catalog) && catalog.dropped.count > 0;
+    return range != 0 && node_serves(host->node, range) &&
+        search_upkeep_error(host, bucket) == OK && read_catalog(host, bucket, &catalog) &&
+        catalog.dropped.count > 0;
 }

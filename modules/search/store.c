@@ -76,8 +76,10 @@ static void prefetch(struct collection_store *parts, const uint8_t *keys, size_t
 {
     const struct bucket_store *store = (struct bucket_store *)parts;
     if (in_read_phase()) return;
-    for (; count > 0; count--, keys += PART_KEY_SIZE)
-        node_prefetch_add(store->host->node, part_bucket(store), bytes_of(keys, PART_KEY_SIZE), true);
+    for (; count > 0; count--, keys += PART_KEY_SIZE) {
+        node_prefetch_add(
+            store->host->node, part_bucket(store), bytes_of(keys, PART_KEY_SIZE), true);
+    }
     (void)node_prefetch(store->host->node);
 }
 

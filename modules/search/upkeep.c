@@ -124,7 +124,7 @@ static bool tend_index(struct slice *slice, struct catalog_entry *entry)
     struct upkeep_limits limits = slice->limits;
     limits.is_idle &= !state->is_backfilling;
     bool has_worked = index_tend_segments(index, &limits);
-    slice->is_behind = state->next_number - state->first_fresh >= 2 * limits.fresh_min;
+    slice->is_behind = state->next_number - state->first_fresh >= UINT64_C(2) * limits.fresh_min;
     if (state->is_backfilling && !slice->is_behind) {
         index_backfill(index, limits.steps);
         has_worked = true;
@@ -160,8 +160,8 @@ static bool is_catalog_committed(const struct slice *slice)
     uint8_t at[INDEX_RECORD_KEY_SIZE];
     struct value committed;
     return node_get_in(store->host->node, NODE_COMMITTED, store->range,
-               NODE_PART_BUCKETS + store->bucket, index_meta_key(store->store.slot, META_CATALOG, at),
-               &committed) == OK &&
+               NODE_PART_BUCKETS + store->bucket,
+               index_meta_key(store->store.slot, META_CATALOG, at), &committed) == OK &&
         bytes_equal(committed.bytes, slice->catalog.stored.bytes);
 }
 
@@ -182,7 +182,8 @@ static bool collect_garbage(struct slice *slice)
             INDEX_ID_PREFIX_SIZE + sizeof first.index)};
     struct bytes last = bytes_of(upkeep->collected, PART_KEY_SIZE);
     bool done, resumes = upkeep->has_collected && bytes_have_prefix(last, garbage.prefix);
-    struct node_position position = node_position_behind(store->range, resumes ? last : garbage.prefix);
+    struct node_position position =
+        node_position_behind(store->range, resumes ? last : garbage.prefix);
     position.keys_only = true;
     enum err err = node_walk(node, NODE_PENDING, bucket, &position,
         1 + slice->limits.steps / STEPS_TO_WRITE, &done, add_garbage, &garbage);
@@ -214,7 +215,8 @@ static bool run_next_job(struct slice *slice)
     tend_cursors(slice);
     for (size_t tried = 0; tried <= indexes; tried++) {
         size_t job = slice->upkeep->next_job++ % (indexes + 1);
-        if (job == indexes ? collect_garbage(slice) : tend_index(slice, &slice->catalog.indexes.at[job]))
+        if (job == indexes ? collect_garbage(slice)
+                           : tend_index(slice, &slice->catalog.indexes.at[job]))
             return true;
     }
     return false;
@@ -248,8 +250,10 @@ static void note_outcome(struct bucket_upkeep *upkeep, const char *bucket, enum 
 {
     upkeep->error = err;
     upkeep->failures = err == OK ? 0 : upkeep->failures + 1;
-    if (upkeep->failures == FAILURES_TOLERATED + 1)
-        log_warn("the background work on search indexes fails", "bucket=%s error=\"%s\"", bucket, err_text(err));
+    if (upkeep->failures == FAILURES_TOLERATED + 1) {
+        log_warn("the background work on search indexes fails", "bucket=%s error=\"%s\"", bucket,
+            err_text(err));
+    }
 }
 
 /* Returns the milliseconds until the next slice. */
@@ -346,7 +350,9 @@ void search_schedule(struct op_host *host, uint16_t bucket, uint64_t delay_ms)
 enum err search_upkeep_error(const struct op_host *host, uint16_t bucket)
 {
     const struct upkeep *upkeep = state_of(host)->upkeep;
-    return upkeep != NULL && upkeep->buckets[bucket].failures > FAILURES_TOLERATED ? upkeep->buckets[bucket].error : OK;
+    return upkeep != NULL && upkeep->buckets[bucket].failures > FAILURES_TOLERATED
+        ? upkeep->buckets[bucket].error
+        : OK;
 }
 
 void search_note_write(struct op_host *host, uint16_t bucket, uint64_t fresh)
@@ -371,8 +377,11 @@ static void on_turn(struct op_host *host)
     state->epoch = node_catalog_epoch(node);
     for (uint16_t id = 0; id < node_bucket_count(node); id++) {
         uint16_t range = node_bucket_range(node, id);
-        struct bucket_upkeep *upkeep = range != 0 && node_leads(node, range) ? schedule(host, id, 0) : NULL;
-        if (upkeep != NULL) upkeep->has_collected = upkeep->failures = 0;
+        struct bucket_upkeep *upkeep =
+            range != 0 && node_leads(node, range) ? schedule(host, id, 0) : NULL;
+        if (upkeep == NULL) continue;
+        upkeep->has_collected = false;
+        upkeep->failures = 0;
     }
 }
 

@@ -22,7 +22,8 @@ struct batch {
 static struct backfill backfill_of(struct index *index)
 {
     struct search *search = index->search;
-    struct backfill backfill = {.after = record_must_get(search, index_record(index, TABLE_META, META_BACKFILL))};
+    struct backfill backfill = {
+        .after = record_must_get(search, index_record(index, TABLE_META, META_BACKFILL))};
     backfill.visited = take_varint(search, &backfill.after);
     backfill.prefix = take_varint(search, &backfill.after);
     (void)search_expect(search, backfill.after.size <= KEY_SIZE_MAX);
@@ -36,7 +37,8 @@ static void put_backfill(struct index *index, const struct backfill *backfill)
     append_varint(work, &out, backfill->visited);
     append_varint(work, &out, backfill->prefix);
     append_bytes(work, &out, backfill->after);
-    record_put(index->search, index_record(index, TABLE_META, META_BACKFILL), byte_array_view(&out), NULL);
+    record_put(
+        index->search, index_record(index, TABLE_META, META_BACKFILL), byte_array_view(&out), NULL);
 }
 
 static bool add_key(void *ctx, struct bytes key, uint8_t flags)
@@ -69,7 +71,8 @@ static struct bytes run_batch(struct batch *batch, struct bytes after, uint64_t 
         index_update(batch->index, batch->keys.at[i], false);
         struct bytes key = batch->keys.at[i];
         /* uncommitted keys follow the stored ones in any order, and their writes have indexed them */
-        if (search_steps(search) < until || key.size == 0 || bytes_compare(key, after) <= 0) continue;
+        if (search_steps(search) < until || key.size == 0 || bytes_compare(key, after) <= 0)
+            continue;
         batch->keys.count = i + 1;
         return key;
     }
@@ -82,7 +85,8 @@ void index_begin_backfill(struct index *index)
 {
     uint8_t behind_all[KEY_SIZE_MAX + 1];
     memset(behind_all, UINT8_MAX, sizeof behind_all);
-    (void)run_batch(&(struct batch){.index = index}, bytes_of(behind_all, sizeof behind_all), UINT64_MAX);
+    (void)run_batch(
+        &(struct batch){.index = index}, bytes_of(behind_all, sizeof behind_all), UINT64_MAX);
     put_backfill(index, &(struct backfill){0});
     index->state.is_backfilling = index->is_changed = true;
 }

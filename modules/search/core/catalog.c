@@ -34,8 +34,10 @@ bool catalog_load(struct search *search, struct catalog *catalog_out)
         entry->prefixes = take_names(search, &rest);
         entry->aliases = take_names(search, &rest);
     }
-    while (rest.size > 0 && WORK_ROOM(search->work, &catalog_out->dropped, 1))
-        catalog_out->dropped.at[catalog_out->dropped.count++] = (uint32_t)take_varint(search, &rest);
+    while (rest.size > 0 && WORK_ROOM(search->work, &catalog_out->dropped, 1)) {
+        catalog_out->dropped.at[catalog_out->dropped.count++] =
+            (uint32_t)take_varint(search, &rest);
+    }
     if (!search_ok(search)) *catalog_out = (struct catalog){0};
     return search_ok(search);
 }

@@ -6,7 +6,8 @@ bool document_load(struct search *search, struct work *work, uint8_t type, struc
     struct search_store *store = search->store;
     struct value value;
     *document_out = (struct document){.search = search, .work = work};
-    enum err err = search_spend(search, STEPS_TO_READ) ? store->get_key(store, key, &value) : ERR_NOT_FOUND;
+    enum err err =
+        search_spend(search, STEPS_TO_READ) ? store->get_key(store, key, &value) : ERR_NOT_FOUND;
     if (err != OK && err != ERR_NOT_FOUND) return search_fail(search, err);
     if (err != OK || value_type(value.flags) != type) return false;
     struct collection *collection = collection_open(work, &store->parts, &value);

@@ -24,11 +24,13 @@ struct bytes entry_key(struct work *work, struct bytes entry, uint64_t number)
     return bytes_of(at, entry.size + NUMBER_SIZE);
 }
 
-bool entry_split(struct search *search, struct bytes key, struct bytes *entry_out, uint64_t *number_out)
+bool entry_split(
+    struct search *search, struct bytes key, struct bytes *entry_out, uint64_t *number_out)
 {
     if (key.size < CODE_SIZE + NUMBER_SIZE) return search_fail(search, ERR_CORRUPT);
     *entry_out = bytes_of(key.at, key.size - NUMBER_SIZE);
-    *number_out = load_u64_be(key.at + key.size - sizeof(uint64_t)) & ((UINT64_C(1) << 8 * NUMBER_SIZE) - 1);
+    *number_out =
+        load_u64_be(key.at + key.size - sizeof(uint64_t)) & ((UINT64_C(1) << 8 * NUMBER_SIZE) - 1);
     return true;
 }
 
@@ -47,7 +49,9 @@ bool document_record_get(struct index *index, uint64_t number, struct document_r
     struct bytes rest = record_must_get(search, index_record(index, TABLE_DOCUMENTS, number));
     *record_out = (struct document_record){.number = number, .key = take_sized(search, &rest)};
     uint64_t length = take_varint(search, &rest);
-    if (!search_expect(search, rest.size >= sizeof(uint64_t) && record_out->key.size <= KEY_SIZE_MAX)) return false;
+    if (!search_expect(
+            search, rest.size >= sizeof(uint64_t) && record_out->key.size <= KEY_SIZE_MAX))
+        return false;
     record_out->is_left_out = length % 2 != 0;
     record_out->length = (uint32_t)(length / 2);
     record_out->content = load_u64(rest.at);

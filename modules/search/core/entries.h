@@ -10,7 +10,9 @@
  * has them too, so that an update knows what to remove, and a query can test a few documents without the tree. */
 
 enum { CODE_SIZE = 2, NUMBER_SIZE = 6 };
-enum { CODE_EXPIRY = 0xf000 }; /* plus an enum expiry_kind; the value is a u64 time, and the document's u32 length */
+enum {
+    CODE_EXPIRY = 0xf000
+}; /* plus an enum expiry_kind; the value is a u64 time, and the document's u32 length */
 enum { EXPIRY_ENTRY_SIZE = CODE_SIZE + 8 + 4 };
 
 /* The value is a tag and a zero byte, or a sortable_real() of a number or of a place's score. */
@@ -45,7 +47,8 @@ struct bytes entry_of_number(struct work *work, uint16_t code, uint64_t number);
 /* Returns the key of an entry in the tree of values. */
 struct bytes entry_key(struct work *work, struct bytes entry, uint64_t number);
 /* Takes such a key apart. False: it is malformed, and the operation has ended. */
-bool entry_split(struct search *search, struct bytes key, struct bytes *entry_out, uint64_t *number_out);
+bool entry_split(
+    struct search *search, struct bytes key, struct bytes *entry_out, uint64_t *number_out);
 
 struct document_record {
     uint64_t number;
@@ -65,7 +68,8 @@ uint32_t document_records_prefetch(
     struct index *index, uint64_t window, const struct bitmap *documents, uint32_t offset);
 void document_record_put(struct index *index, const struct document_record *record);
 /* Finds the record of a key. False: it has none. */
-bool document_record_find(struct index *index, struct bytes key, struct document_record *record_out);
+bool document_record_find(
+    struct index *index, struct bytes key, struct document_record *record_out);
 /* Changes the number under which the key is found. NO_NUMBER as `from` adds the key, and as `to` removes it. */
 #define NO_NUMBER UINT64_MAX
 void document_record_renumber(struct index *index, struct bytes key, uint64_t from, uint64_t to);

@@ -19,7 +19,8 @@ static bool add_expired(void *ctx, const struct tree_entry *found)
     struct search *search = expired->index->search;
     struct bytes entry;
     uint64_t number;
-    if (!entry_split(search, found->key, &entry, &number) || !search_expect(search, entry.size == EXPIRY_ENTRY_SIZE))
+    if (!entry_split(search, found->key, &entry, &number) ||
+        !search_expect(search, entry.size == EXPIRY_ENTRY_SIZE))
         return false;
     if (expired->numbers == NULL) expired->numbers = number_set_new(expired->index);
     if (expired->numbers == NULL) return false;
@@ -29,7 +30,8 @@ static bool add_expired(void *ctx, const struct tree_entry *found)
     return ++expired->count < expired->most;
 }
 
-static struct expired find_expired(struct index *index, enum expiry_kind kind, int64_t until_ms, uint64_t most)
+static struct expired find_expired(
+    struct index *index, enum expiry_kind kind, int64_t until_ms, uint64_t most)
 {
     struct work *work = index->search->work;
     struct expired expired = {.index = index, .most = most};
@@ -45,10 +47,13 @@ static void update_all(struct index *index, const struct number_set *numbers)
 {
     struct document_record record;
     struct bitmap bitmap;
-    for (uint64_t window = 0; (window = number_set_next_window(numbers, window)) != NO_WINDOW; window++) {
+    for (uint64_t window = 0; (window = number_set_next_window(numbers, window)) != NO_WINDOW;
+        window++) {
         number_set_window(numbers, window, &bitmap);
-        BITMAP_EACH (&bitmap, offset) {
-            if (document_record_get(index, window * WINDOW + offset, &record)) index_update(index, record.key, false);
+        BITMAP_EACH(&bitmap, offset)
+        {
+            if (document_record_get(index, window * WINDOW + offset, &record))
+                index_update(index, record.key, false);
         }
     }
     index_save(index);

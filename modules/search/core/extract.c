@@ -36,7 +36,8 @@ static bool fits(struct reading *reading, size_t size)
 {
     reading->extract->bytes += BYTES_PER_VALUE + size;
     return reading->extract->bytes <= INDEXED_BYTES_MAX ||
-        reject(reading, "The indexed values of one document are limited to %d bytes", (int)INDEXED_BYTES_MAX);
+        reject(reading, "The indexed values of one document are limited to %d bytes",
+            (int)INDEXED_BYTES_MAX);
 }
 
 static bool add_entry(struct reading *reading, struct bytes entry)
@@ -48,7 +49,8 @@ static bool add_entry(struct reading *reading, struct bytes entry)
 
 static bool add_real(struct reading *reading, double real)
 {
-    return add_entry(reading, entry_of_number(reading->work, code_of_values(reading->field), sortable_real(real)));
+    return add_entry(reading,
+        entry_of_number(reading->work, code_of_values(reading->field), sortable_real(real)));
 }
 
 static bool add_tag(struct reading *reading, struct bytes tag)
@@ -74,7 +76,8 @@ static bool add_content(struct reading *reading, struct bytes bytes)
 static bool read_tags(struct reading *reading, struct bytes text)
 {
     uint8_t separator = reading->field->separator;
-    for (const uint8_t *end; separator != 0 && text.size > 0 && (end = memchr(text.at, separator, text.size)) != NULL;) {
+    for (const uint8_t *end;
+        separator != 0 && text.size > 0 && (end = memchr(text.at, separator, text.size)) != NULL;) {
         if (!add_tag(reading, bytes_trim(bytes_take(&text, (size_t)(end - text.at))))) return false;
         text = bytes_skip(text, 1);
     }
@@ -101,8 +104,11 @@ static bool add_vector(struct reading *reading, const uint8_t *blob, const doubl
     const struct vector_type *type = &reading->field->vector;
     uint8_t *stored = work_take(reading->work, vector_stored_size(type));
     if (stored == NULL) return false;
-    if (blob != NULL ? !vector_from_blob(type, blob, stored) : !vector_from_numbers(type, numbers, stored))
-        return reject(reading, "Could not add vector: an element is not a finite %s", vector_element_names[type->element]);
+    if (blob != NULL ? !vector_from_blob(type, blob, stored)
+                     : !vector_from_numbers(type, numbers, stored)) {
+        return reject(reading, "Could not add vector: an element is not a finite %s",
+            vector_element_names[type->element]);
+    }
     return add_content(reading, bytes_of(stored, vector_stored_size(type)));
 }
 
@@ -116,8 +122,9 @@ static bool read_string(struct reading *reading, struct bytes text)
     case FIELD_TAG:
         return read_tags(reading, text);
     case FIELD_NUMERIC:
-        return number_parse(text, &number) ? add_real(reading, number)
-                                           : reject(reading, "Invalid numeric value: '%.*s'", SHOWN(text));
+        return number_parse(text, &number)
+            ? add_real(reading, number)
+            : reject(reading, "Invalid numeric value: '%.*s'", SHOWN(text));
     case FIELD_GEO:
         return read_place(reading, text);
     case FIELD_VECTOR:
@@ -126,14 +133,16 @@ static bool read_string(struct reading *reading, struct bytes text)
     }
     size_t size = vector_blob_size(&field->vector);
     if (text.size == size) return add_vector(reading, text.at, NULL);
-    return reject(reading, "Could not add vector with blob size %zu (expected size %zu)", text.size, size);
+    return reject(
+        reading, "Could not add vector with blob size %zu (expected size %zu)", text.size, size);
 }
 
 /* ---- JSON ---- */
 
 static bool reject_type(struct reading *reading, struct bytes json)
 {
-    return reject(reading, "Invalid JSON type for a %s field: %.*s", field_type_names[reading->field->type], SHOWN(json));
+    return reject(reading, "Invalid JSON type for a %s field: %.*s",
+        field_type_names[reading->field->type], SHOWN(json));
 }
 
 static bool read_json_vector(struct reading *reading, struct bytes array)
@@ -160,8 +169,10 @@ static bool read_json_value(struct reading *reading, struct bytes json)
     if (kind == JSON_IS_NULL) return true;
     if (kind == JSON_IS_ARRAY && type == FIELD_VECTOR) return read_json_vector(reading, json);
     if (kind == JSON_IS_BOOLEAN && type == FIELD_TAG) return add_tag(reading, json);
-    if (type == FIELD_NUMERIC && json_number_read(json, &number)) return add_real(reading, number.real);
-    if (kind != JSON_IS_STRING || type == FIELD_NUMERIC || type == FIELD_VECTOR) return reject_type(reading, json);
+    if (type == FIELD_NUMERIC && json_number_read(json, &number))
+        return add_real(reading, number.real);
+    if (kind != JSON_IS_STRING || type == FIELD_NUMERIC || type == FIELD_VECTOR)
+        return reject_type(reading, json);
     return read_string(reading, json_unquote(reading->work, json));
 }
 
@@ -171,7 +182,8 @@ static bool read_json_match(struct reading *reading, struct bytes json)
     bool is_list = json_text_kind(json) == JSON_IS_ARRAY &&
         (reading->field->type != FIELD_VECTOR || bytes_have_prefix(json, bytes_of_text("[[")));
     if (!is_list) return read_json_value(reading, json);
-    for (struct bytes items = json_text_children(json), item; json_text_next(&items, NULL, &item);) {
+    for (struct bytes items = json_text_children(json), item;
+        json_text_next(&items, NULL, &item);) {
         if (!read_json_value(reading, item)) return false;
     }
     return true;
@@ -194,7 +206,8 @@ static bool read_field(struct reading *reading, struct document *document)
         }
     }
     return is_there || (field->flags & FIELD_INDEXMISSING) == 0 ||
-        add_entry(reading, entry_begin(reading->work, code_of_missing(field), bytes_of("", 0), false));
+        add_entry(
+            reading, entry_begin(reading->work, code_of_missing(field), bytes_of("", 0), false));
 }
 
 /* ---- FILTER ---- */
@@ -221,11 +234,13 @@ static struct cell get_property(struct properties *properties, uint32_t number)
 {
     const struct filter *filter = (struct filter *)properties;
     struct bytes name = filter->names.at[number];
-    if (bytes_equal(name, bytes_of_text("__key"))) return (struct cell){.kind = CELL_TEXT, .text = filter->key};
+    if (bytes_equal(name, bytes_of_text("__key")))
+        return (struct cell){.kind = CELL_TEXT, .text = filter->key};
     const struct field *field = schema_find(&filter->index->schema, name);
     struct cell cell = document_get(filter->document, field != NULL ? field->path : name, AS_VALUE);
     double real;
-    if (field != NULL && field->type == FIELD_NUMERIC && cell.kind == CELL_TEXT && number_parse(cell.text, &real))
+    if (field != NULL && field->type == FIELD_NUMERIC && cell.kind == CELL_TEXT &&
+        number_parse(cell.text, &real))
         return (struct cell){.kind = CELL_NUMBER, .number = real};
     return cell;
 }
@@ -252,7 +267,8 @@ static bool passes_filter(struct index *index, struct bytes key, struct document
     if (filter == NULL) return false;
     filter->key = key;
     filter->document = document;
-    return expression_evaluate(index->search, filter->expression, &filter->properties, &result, error) &&
+    return expression_evaluate(
+               index->search, filter->expression, &filter->properties, &result, error) &&
         cell_is_true(&result);
 }
 
@@ -263,7 +279,7 @@ static bool has_few_words(struct reading *reading)
 {
     enum { WORDS_MAX = 100'000, BITS = 1 << 21, STEPS_PER_WORD = 1 };
     const struct extract *extract = reading->extract;
-    if (extract->bytes < 2 * WORDS_MAX) return true;
+    if (extract->bytes / 2 < WORDS_MAX) return true;
     uint8_t *seen = work_take_zeroed(reading->work, BITS / 8, 1);
     uint8_t *word = work_take(reading->work, lower_size_max(extract->bytes));
     size_t count = 0;
@@ -271,13 +287,15 @@ static bool has_few_words(struct reading *reading)
         struct bytes text = extract->contents.at[i].bytes;
         reading->field = extract->contents.at[i].field;
         if (reading->field->type != FIELD_TEXT) continue;
-        for (size_t size; work_spend(reading->work, STEPS_PER_WORD) && (size = word_next(&text, word)) > 0;) {
+        for (size_t size;
+            work_spend(reading->work, STEPS_PER_WORD) && (size = word_next(&text, word)) > 0;) {
             uint64_t bit = hash64(reading->index->seed, bytes_of(word, size)) % BITS;
             count += (seen[bit / 8] >> bit % 8 & 1) == 0;
             seen[bit / 8] |= (uint8_t)(1 << bit % 8);
         }
     }
-    return count <= WORDS_MAX || reject(reading, "One document is limited to %d distinct words", (int)WORDS_MAX);
+    return count <= WORDS_MAX ||
+        reject(reading, "One document is limited to %d distinct words", (int)WORDS_MAX);
 }
 
 struct extract extract_document(struct index *index, struct bytes key)
@@ -333,7 +351,8 @@ void extract_check_schema(struct index *index)
         const struct field *field = &schema->fields.at[i];
         if (schema_find(schema, field->name) != field)
             (void)search_refuse(search, "Duplicate field in schema - %.*s", SHOWN(field->name));
-        if (schema->type == TYPE_JSON && json_path_parse(search->work, field->path, error) == NULL) {
+        if (schema->type == TYPE_JSON &&
+            json_path_parse(search->work, field->path, error) == NULL) {
             (void)search_refuse(search, "Invalid JSONPath '%.*s' in attribute '%.*s': %s",
                 SHOWN(field->path), SHOWN(field->name), error);
         }

@@ -74,7 +74,8 @@ static void invert(struct inverter *inverter, uint64_t number, struct bytes reco
     struct search *search = inverter->index->search;
     struct word_reader reader = word_reader_of(search, record);
     (void)search_spend(search, record.size / BYTES_PER_STEP);
-    for (struct term *term; word_reader_next(&reader) && (term = term_of(inverter, reader.word)) != NULL;) {
+    for (struct term *term;
+        word_reader_next(&reader) && (term = term_of(inverter, reader.word)) != NULL;) {
         postings_add(search->scratch, &term->postings, number, &reader);
         if ((inverter->index->schema.stemmed >> reader.field & 1) == 0) continue;
         if (!term->is_stem_known) {
@@ -82,7 +83,8 @@ static void invert(struct inverter *inverter, uint64_t number, struct bytes reco
             term->stem = stem.size > 0 ? term_of(inverter, stem) : NULL;
             term->is_stem_known = true;
         }
-        if (term->stem != NULL) postings_add(search->scratch, &term->stem->postings, number, &reader);
+        if (term->stem != NULL)
+            postings_add(search->scratch, &term->stem->postings, number, &reader);
     }
 }
 
@@ -119,7 +121,8 @@ static void write_segment(struct inverter *inverter, struct segment *segment)
     if (terms == NULL || !segment_writer_begin(inverter->index, segment, &writer)) return;
     for (size_t i = 0; i < inverter->term_count; i++) {
         const struct postings *postings = &terms[i]->postings;
-        segment_writer_add(&writer, terms[i]->text, postings->first, byte_array_view(&postings->bytes));
+        segment_writer_add(
+            &writer, terms[i]->text, postings->first, byte_array_view(&postings->bytes));
     }
     segment_writer_end(&writer);
 }
@@ -129,7 +132,8 @@ void segments_flush(struct index *index, struct segments *segments, uint64_t ste
     struct search *search = index->search;
     struct index_state *state = &index->state;
     struct work_mark mark = work_mark(search->scratch);
-    struct inverter inverter = {.index = index, .stemmer = stemmer_open(search, index->schema.language)};
+    struct inverter inverter = {
+        .index = index, .stemmer = stemmer_open(search, index->schema.language)};
     struct segment segment = {.first = state->first_fresh, .tree = {.index = index->number}};
     uint64_t until = search_steps(search) + steps;
     while (state->first_fresh < state->next_number && search_ok(search) &&

@@ -21,8 +21,11 @@ struct bytes hit_key(struct hit *hit)
 static struct document *document_of(struct hit *hit)
 {
     struct search *search = hit->index->search;
-    if (hit->document.search == NULL)
-        (void)search_expect(search, document_load(search, search->scratch, hit->index->schema.type, hit_key(hit), &hit->document));
+    if (hit->document.search == NULL) {
+        (void)search_expect(search,
+            document_load(
+                search, search->scratch, hit->index->schema.type, hit_key(hit), &hit->document));
+    }
     return &hit->document;
 }
 
@@ -45,7 +48,9 @@ static bool find_only_number(struct hit *hit, const struct field *field, double 
     size_t count = 0;
     if (!has_record(hit)) return false;
     for (struct bytes rest = hit->entries, entry; entry_next(hit->index->search, &rest, &entry);) {
-        if (load_u16_be(entry.at) != code_of_values(field) || entry.size != CODE_SIZE + sizeof(uint64_t)) continue;
+        if (load_u16_be(entry.at) != code_of_values(field) ||
+            entry.size != CODE_SIZE + sizeof(uint64_t))
+            continue;
         *number_out = real_of_sortable(load_u64_be(entry.at + CODE_SIZE));
         count++;
     }
@@ -58,7 +63,8 @@ static struct cell get(struct hit *hit, struct bytes name, enum document_form fo
     const struct field *field = schema_find(&hit->index->schema, name);
     struct cell number = {.kind = CELL_NUMBER};
     if (distance != NULL) {
-        bool is_near = vectors_distance(hit->index, distance, hit->number, &number.number) && number.number <= distance->radius;
+        bool is_near = vectors_distance(hit->index, distance, hit->number, &number.number) &&
+            number.number <= distance->radius;
         return is_near ? number : (struct cell){.kind = CELL_ABSENT};
     }
     bool is_numeric = form == AS_VALUE && field != NULL && field->type == FIELD_NUMERIC;
@@ -68,7 +74,8 @@ static struct cell get(struct hit *hit, struct bytes name, enum document_form fo
     if (hit->index->schema.type == TYPE_JSON && (field->flags & FIELD_NOINDEX) == 0 &&
         bytes_have_prefix(cell.text, bytes_of_text("["))) {
         /* several numbers sort by the first */
-        for (struct bytes items = json_text_children(cell.text); json_text_next(&items, NULL, &cell.text);) {
+        for (struct bytes items = json_text_children(cell.text);
+            json_text_next(&items, NULL, &cell.text);) {
             if (number_parse(cell.text, &number.number)) return number;
         }
         return (struct cell){.kind = CELL_NULL};
@@ -90,13 +97,14 @@ struct cell hit_get_sortable(struct hit *hit, struct bytes name)
 {
     const struct field *field = schema_find(&hit->index->schema, name);
     struct cell cell = hit_get(hit, name);
-    if (field != NULL && cell.kind == CELL_TEXT && (field->flags & (FIELD_SORTABLE | FIELD_UNF)) == FIELD_SORTABLE)
+    if (field != NULL && cell.kind == CELL_TEXT &&
+        (field->flags & (FIELD_SORTABLE | FIELD_UNF)) == FIELD_SORTABLE)
         cell.text = text_lower(hit->index->search->scratch, cell.text);
     return cell;
 }
 
-void hit_each_field(struct hit *hit,
-    void (*each)(void *ctx, struct bytes name, struct bytes value), void *ctx)
+void hit_each_field(
+    struct hit *hit, void (*each)(void *ctx, struct bytes name, struct bytes value), void *ctx)
 {
     struct document *document = document_of(hit);
     struct element element;
@@ -105,7 +113,9 @@ void hit_each_field(struct hit *hit,
         struct bytes root = bytes_of_text("$");
         struct cell text = document_get(document, root, AS_ARRAY);
         if (text.kind != CELL_TEXT || text.text.size < 2) return;
-        each(ctx, root, hit->query->options.dialect >= 3 ? text.text : bytes_of(text.text.at + 1, text.text.size - 2));
+        each(ctx, root,
+            hit->query->options.dialect >= 3 ? text.text
+                                             : bytes_of(text.text.at + 1, text.text.size - 2));
         return;
     }
     collection_walk(document->collection, 0, 0);

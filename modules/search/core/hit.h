@@ -30,8 +30,8 @@ struct cell hit_get_text(struct hit *hit, struct bytes name);
 /* Like hit_get(), but a SORTABLE text or tag without UNF is in lower case, as Redis sorts and groups it. */
 struct cell hit_get_sortable(struct hit *hit, struct bytes name);
 /* Visits all fields of a hash; a JSON document is the one field `$`. */
-void hit_each_field(struct hit *hit,
-    void (*each)(void *ctx, struct bytes name, struct bytes value), void *ctx);
+void hit_each_field(
+    struct hit *hit, void (*each)(void *ctx, struct bytes name, struct bytes value), void *ctx);
 
 /* ---- rank.c ---- */
 
@@ -43,7 +43,8 @@ void query_each(struct index *index, const struct query *query, bool scores,
 uint64_t query_count(struct index *index, const struct query *query);
 
 struct ranking {
-    struct bytes sort_by; /* a property; at == NULL: the nearest first with KNN, else the highest score */
+    struct bytes
+        sort_by; /* a property; at == NULL: the nearest first with KNN, else the highest score */
     bool is_descending, needs_scores;
     uint64_t most;
 };

@@ -13,7 +13,8 @@ static void put_schema(struct index *index)
     append_varint(work, &out, index->may_lack_keys);
     for (size_t i = 0; i < index->schema.arguments.count; i++)
         append_sized(work, &out, index->schema.arguments.at[i]);
-    record_put(index->search, index_record(index, TABLE_META, META_SCHEMA), byte_array_view(&out), NULL);
+    record_put(
+        index->search, index_record(index, TABLE_META, META_SCHEMA), byte_array_view(&out), NULL);
 }
 
 static void get_schema(struct index *index)
@@ -60,7 +61,8 @@ void index_save(struct index *index)
         for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
             append_varint(work, &out, numbers[i]);
         tree_header_put(work, &out, &state->values);
-        record_put(index->search, index_record(index, TABLE_META, META_STATE), byte_array_view(&out), NULL);
+        record_put(index->search, index_record(index, TABLE_META, META_STATE),
+            byte_array_view(&out), NULL);
     }
     index->values = NULL;
     index->is_changed = false;
@@ -114,7 +116,8 @@ struct index *index_create(struct search *search, struct catalog *catalog, struc
         return NULL;
     for (size_t i = 0; i < schema->prefixes.count; i++)
         entry.prefixes.at[entry.prefixes.count++] = schema->prefixes.at[i];
-    struct index *index = begin_index(search, catalog, &entry, schema, seed, schema->skips_existing);
+    struct index *index =
+        begin_index(search, catalog, &entry, schema, seed, schema->skips_existing);
     catalog->indexes.at[catalog->indexes.count++] = entry;
     return index;
 }
@@ -129,9 +132,11 @@ void index_alter(struct index *index, struct arguments fields, bool skips_existi
     memcpy(all, old.at, old.count * sizeof *all);
     memcpy(all + old.count, fields.at, fields.count * sizeof *all);
     struct field last = index->schema.fields.at[count - 1];
-    if (!schema_parse((struct arguments){search, all, old.count + fields.count}, &index->schema)) return;
+    if (!schema_parse((struct arguments){search, all, old.count + fields.count}, &index->schema))
+        return;
     /* the first new name might have been taken for an option of the last old field */
-    if (index->schema.fields.count == count || index->schema.fields.at[count].path.at != fields.at[0].at ||
+    if (index->schema.fields.count == count ||
+        index->schema.fields.at[count].path.at != fields.at[0].at ||
         index->schema.fields.at[count - 1].flags != last.flags) {
         (void)search_refuse(search, "Invalid field name `%.*s`", SHOWN(fields.at[0]));
         return;
@@ -150,7 +155,8 @@ void index_rebuild(struct search *search, struct catalog *catalog, struct catalo
     if (old == NULL || dropped == NULL) return;
     *dropped = entry->number;
     get_schema(old);
-    if (search_ok(search)) (void)begin_index(search, catalog, entry, &old->schema, old->seed, false);
+    if (search_ok(search))
+        (void)begin_index(search, catalog, entry, &old->schema, old->seed, false);
 }
 
 bool index_is_outdated(const struct index *index)

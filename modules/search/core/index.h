@@ -14,9 +14,11 @@
 struct index_state {
     uint64_t next_number; /* numbers begin at 0 */
     uint64_t first_fresh; /* the words of lower numbers are in segments */
-    uint64_t documents, total_length; /* of the documents that have a number, even if they have expired */
+    uint64_t documents,
+        total_length; /* of the documents that have a number, even if they have expired */
     uint64_t expiring; /* entries for expiries in `values` */
-    bool is_backfilling; /* keys from before FT.CREATE or FT.ALTER may be missing, so searches must wait */
+    bool
+        is_backfilling; /* keys from before FT.CREATE or FT.ALTER may be missing, so searches must wait */
     struct tree_header values;
 };
 

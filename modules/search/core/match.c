@@ -50,7 +50,8 @@ static void build_children(struct matching *matching, struct matcher *matcher)
     for (const struct clause *child = matcher->clause->first; child != NULL; child = child->next)
         count++;
     matcher->children = work_take(matching->search->work, count * sizeof *matcher->children);
-    for (const struct clause *child = matcher->clause->first; child != NULL && search_ok(matching->search); child = child->next)
+    for (const struct clause *child = matcher->clause->first;
+        child != NULL && search_ok(matching->search); child = child->next)
         build(matching, child, &matcher->children[matcher->count++]);
 }
 
@@ -62,7 +63,8 @@ static void order_children(struct matching *matching, struct matcher *matcher)
     for (size_t i = 0; i < matcher->count; i++) {
         uint64_t estimate = matcher->children[i].estimate;
         if (estimate < matcher->estimate) matcher->estimate = estimate;
-        order[i] = (estimate < UINT64_MAX >> POSITION_BITS ? estimate : UINT64_MAX) << POSITION_BITS | i;
+        order[i] =
+            (estimate < UINT64_MAX >> POSITION_BITS ? estimate : UINT64_MAX) << POSITION_BITS | i;
     }
     sort_numbers(order, matcher->count);
     for (size_t i = 0; i < matcher->count; i++)
@@ -77,11 +79,13 @@ static void build(struct matching *matching, const struct clause *clause, struct
     if (clause_is_of_values(clause)) {
         matcher->estimate = values_count(matching->index, clause);
     } else if (clause->kind == CLAUSE_WORD) {
-        if (matching->text == NULL) matching->text = text_reader_new(matching->index, matching->options);
+        if (matching->text == NULL)
+            matching->text = text_reader_new(matching->index, matching->options);
         matcher->words = matching->text != NULL ? word_matcher_new(matching->text, clause) : NULL;
         if (matcher->words != NULL) matcher->estimate = word_matcher_estimate(matcher->words);
     } else if (clause->kind == CLAUSE_NUMBERS || clause->kind == CLAUSE_NONE) {
-        matcher->numbers = clause->kind == CLAUSE_NONE ? number_set_new(matching->index) : clause->numbers;
+        matcher->numbers =
+            clause->kind == CLAUSE_NONE ? number_set_new(matching->index) : clause->numbers;
         if (matcher->numbers != NULL) matcher->estimate = matcher->numbers->count;
     } else if (clause->kind == CLAUSE_VECTOR_RANGE) {
         matcher->estimate = UINT64_MAX;
@@ -92,7 +96,8 @@ static void build(struct matching *matching, const struct clause *clause, struct
     if (clause->kind != CLAUSE_OR || matcher->count == 0) return;
     matcher->estimate = 0;
     for (size_t i = 0; i < matcher->count; i++) {
-        if (__builtin_add_overflow(matcher->estimate, matcher->children[i].estimate, &matcher->estimate))
+        if (__builtin_add_overflow(
+                matcher->estimate, matcher->children[i].estimate, &matcher->estimate))
             matcher->estimate = UINT64_MAX;
     }
 }
@@ -100,7 +105,8 @@ static void build(struct matching *matching, const struct clause *clause, struct
 enum needs { NEEDS_SCORES = 1, NEEDS_POSITIONS = 2 };
 
 /* Gets a matcher ready for about so many candidates in all. */
-static void prepare(struct matching *matching, struct matcher *matcher, uint64_t candidates, unsigned needs)
+static void prepare(
+    struct matching *matching, struct matcher *matcher, uint64_t candidates, unsigned needs)
 {
     enum { LEAVES_PER_TEST = 8 };
     const struct clause *clause = matcher->clause;
@@ -119,16 +125,19 @@ static void prepare(struct matching *matching, struct matcher *matcher, uint64_t
     if (checks_positions(clause)) needs |= NEEDS_POSITIONS;
     if (clause->kind == CLAUSE_NOT) needs = 0;
     for (size_t i = 0; i < matcher->count; i++) {
-        struct matcher *child = &matcher->children[clause->kind == CLAUSE_AND ? matcher->order[i] : i];
+        struct matcher *child =
+            &matcher->children[clause->kind == CLAUSE_AND ? matcher->order[i] : i];
         prepare(matching, child, candidates, needs);
-        if (clause->kind == CLAUSE_AND && child->estimate < candidates) candidates = child->estimate;
+        if (clause->kind == CLAUSE_AND && child->estimate < candidates)
+            candidates = child->estimate;
     }
 }
 
 /* ---- phrases and slop ---- */
 
 /* Appends where the words of a matcher are in a document that it matches. */
-static void add_positions(struct matching *matching, struct matcher *matcher, uint32_t offset, struct positions *all)
+static void add_positions(
+    struct matching *matching, struct matcher *matcher, uint32_t offset, struct positions *all)
 {
     if (!bitmap_has(&matcher->matches, offset)) return;
     if (matcher->words != NULL) {
@@ -182,7 +191,8 @@ static void check_positions(struct matching *matching, struct matcher *matcher)
 {
     const struct clause *clause = matcher->clause;
     struct positions *lists = work_take(matching->search->scratch, matcher->count * sizeof *lists);
-    BITMAP_EACH (&matcher->matches, offset) {
+    BITMAP_EACH(&matcher->matches, offset)
+    {
         size_t count = 0, positions = 0;
         for (size_t i = 0; i < matcher->count && lists != NULL; i++) {
             lists[count] = (struct positions){0};
@@ -217,18 +227,24 @@ static void test_each(struct matching *matching, struct matcher *matcher)
 {
     const struct clause *clause = matcher->clause;
     uint32_t fetched = clause->kind == CLAUSE_VECTOR_RANGE ? WINDOW : 0;
-    BITMAP_EACH (&matcher->matches, offset) {
+    BITMAP_EACH(&matcher->matches, offset)
+    {
         uint64_t number = matching->window * WINDOW + offset;
-        if (offset >= fetched) fetched = document_records_prefetch(matching->index, matching->window, &matcher->matches, offset);
+        if (offset >= fetched) {
+            fetched = document_records_prefetch(
+                matching->index, matching->window, &matcher->matches, offset);
+        }
         double distance;
         bool matches = clause->kind != CLAUSE_VECTOR_RANGE
             ? values_test(matching->index, clause, number)
-            : vectors_distance(matching->index, clause->range, number, &distance) && distance <= clause->range->radius;
+            : vectors_distance(matching->index, clause->range, number, &distance) &&
+                distance <= clause->range->radius;
         if (!matches) bitmap_clear(&matcher->matches, offset);
     }
 }
 
-static void match(struct matching *matching, struct matcher *matcher, const struct bitmap *candidates)
+static void match(
+    struct matching *matching, struct matcher *matcher, const struct bitmap *candidates)
 {
     const struct clause *clause = matcher->clause;
     struct bitmap *matches = &matcher->matches;
@@ -246,10 +262,12 @@ static void match(struct matching *matching, struct matcher *matcher, const stru
             match(matching, &matcher->children[matcher->order[i]], matches);
             *matches = matcher->children[matcher->order[i]].matches;
         }
-        if (checks_positions(clause) && search_ok(matching->search)) check_positions(matching, matcher);
+        if (checks_positions(clause) && search_ok(matching->search))
+            check_positions(matching, matcher);
     } else if (matcher->count > 0) {
         if (clause->kind == CLAUSE_OR) *matches = (struct bitmap){0};
-        for (struct matcher *child = matcher->children; child < matcher->children + matcher->count; child++) {
+        for (struct matcher *child = matcher->children; child < matcher->children + matcher->count;
+            child++) {
             match(matching, child, candidates);
             if (clause->kind == CLAUSE_OR) bitmap_or(matches, &child->matches);
             if (clause->kind == CLAUSE_NOT) bitmap_and_not(matches, &child->matches);
@@ -260,7 +278,8 @@ static void match(struct matching *matching, struct matcher *matcher, const stru
 }
 
 /* For a document that the matcher's parent matches. */
-static double score_of(const struct matching *matching, const struct matcher *matcher, uint32_t offset)
+static double score_of(
+    const struct matching *matching, const struct matcher *matcher, uint32_t offset)
 {
     const struct clause *clause = matcher->clause;
     bool takes_best = clause->kind == CLAUSE_OR && matching->options->scorer == SCORER_DISMAX;
@@ -288,7 +307,8 @@ void match_all(struct index *index, const struct query_options *options, const s
     build(&matching, root, &matcher);
     prepare(&matching, &matcher, index->state.documents, matching.wants_scores ? NEEDS_SCORES : 0);
     bool divides = wants_scores && options->scorer == SCORER_TFIDF;
-    double *scores = matching.has_scores || divides ? work_take(search->work, WINDOW * sizeof *scores) : NULL;
+    double *scores =
+        matching.has_scores || divides ? work_take(search->work, WINDOW * sizeof *scores) : NULL;
     for (bool goes_on = true; goes_on && search_ok(search); matching.window++) {
         matching.window = numbers_next_window(index, next_window(&matcher, matching.window));
         if (matching.window == NO_WINDOW) return;
@@ -297,9 +317,12 @@ void match_all(struct index *index, const struct query_options *options, const s
         match(&matching, &matcher, &in_use);
         scratch_release(search, mark);
         if (!search_ok(search) || bitmap_next(&matcher.matches, 0) == WINDOW) continue;
-        for (uint32_t offset = 0; scores != NULL && (offset = bitmap_next(&matcher.matches, offset)) < WINDOW; offset++) {
-            scores[offset] = index->schema.score * (matching.has_scores ? score_of(&matching, &matcher, offset) : 1);
-            if (divides) scores[offset] /= words_highest_frequency(index, matching.window * WINDOW + offset);
+        for (uint32_t offset = 0;
+            scores != NULL && (offset = bitmap_next(&matcher.matches, offset)) < WINDOW; offset++) {
+            scores[offset] = index->schema.score *
+                (matching.has_scores ? score_of(&matching, &matcher, offset) : 1);
+            if (divides)
+                scores[offset] /= words_highest_frequency(index, matching.window * WINDOW + offset);
         }
         goes_on = each(ctx, matching.window, &matcher.matches, scores);
     }

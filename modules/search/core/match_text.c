@@ -15,7 +15,8 @@ struct text_reader {
     const struct query_options *options;
     struct segments segments;
     struct bytes *fresh; /* the records from first_fresh on */
-    void *free_copies[SIZE_CLASSES]; /* lists of memory for chunks, by the power of two of its size */
+    void *
+        free_copies[SIZE_CLASSES]; /* lists of memory for chunks, by the power of two of its size */
     float weights[TEXT_FIELDS_MAX];
     uint32_t *lengths; /* of the window's documents; NULL: no scores are wanted */
     double documents, mean_length;
@@ -54,7 +55,8 @@ struct text_reader *text_reader_new(struct index *index, const struct query_opti
     struct search *search = index->search;
     const struct index_state *state = &index->state;
     struct text_reader *reader = work_take_zeroed(search->work, 1, sizeof *reader);
-    struct bytes *fresh = work_take_zeroed(search->work, state->next_number - state->first_fresh, sizeof *fresh);
+    struct bytes *fresh =
+        work_take_zeroed(search->work, state->next_number - state->first_fresh, sizeof *fresh);
     if (reader == NULL || fresh == NULL) return NULL;
     reader->index = index;
     reader->options = options;
@@ -62,13 +64,15 @@ struct text_reader *text_reader_new(struct index *index, const struct query_opti
     reader->fresh = fresh;
     for (uint64_t number = state->first_fresh; number < state->next_number; number++) {
         struct value record;
-        if (record_read(search, index_record(index, TABLE_FRESH, number), &record)) fresh[number - state->first_fresh] = record.bytes;
+        if (record_read(search, index_record(index, TABLE_FRESH, number), &record))
+            fresh[number - state->first_fresh] = record.bytes;
     }
     for (size_t i = 0; i < index->schema.fields.count; i++) {
         const struct field *field = &index->schema.fields.at[i];
         if (field->type == FIELD_TEXT) reader->weights[field->text_number] = (float)field->weight;
     }
-    reader->documents = (double)(state->documents - (index->expired != NULL ? index->expired->count : 0));
+    reader->documents =
+        (double)(state->documents - (index->expired != NULL ? index->expired->count : 0));
     reader->mean_length = (double)(state->total_length - index->expired_length) / reader->documents;
     return search_ok(search) ? reader : NULL;
 }
@@ -110,19 +114,23 @@ static bool add_chunk(void *ctx, const struct tree_entry *entry)
     return true;
 }
 
-static void add_segments(struct word_matcher *matcher, struct key_range range, const struct pattern *pattern, text_mask fields)
+static void add_segments(struct word_matcher *matcher, struct key_range range,
+    const struct pattern *pattern, text_mask fields)
 {
     const struct text_reader *reader = matcher->reader;
     struct lookup lookup = {.matcher = matcher, .pattern = pattern, .fields = fields};
     for (size_t i = 0; i < reader->segments.count && fields != 0; i++) {
         lookup.segment = &reader->segments.at[i];
         lookup.term.count = 0;
-        if (lookup.segment->state == SEGMENT_LIVE)
-            tree_scan(reader->index->search, &lookup.segment->tree, range, false, add_chunk, &lookup);
+        if (lookup.segment->state == SEGMENT_LIVE) {
+            tree_scan(
+                reader->index->search, &lookup.segment->tree, range, false, add_chunk, &lookup);
+        }
     }
 }
 
-static void add_term(struct word_matcher *matcher, bool is_stem, struct bytes text, text_mask fields)
+static void add_term(
+    struct word_matcher *matcher, bool is_stem, struct bytes text, text_mask fields)
 {
     struct work *work = matcher->reader->index->search->work;
     struct byte_array prefix = {0};
@@ -135,9 +143,11 @@ static void add_term(struct word_matcher *matcher, bool is_stem, struct bytes te
 static void add_pattern(struct word_matcher *matcher, const struct clause *clause)
 {
     struct bytes prefix = pattern_prefix(&clause->pattern);
-    struct key_range range = {bytes_of("\2", 1), bytes_of("\xff\xff\xff\xff", 4)}; /* all words, and no stems */
+    struct key_range range = {
+        bytes_of("\2", 1), bytes_of("\xff\xff\xff\xff", 4)}; /* all words, and no stems */
     if (prefix.size > 0 && prefix.at[0] <= STEM_MARK) return;
-    if (prefix.size > 0 && prefix.at[0] < UINT8_MAX) range = key_range_of_prefix(matcher->reader->index->search->work, prefix);
+    if (prefix.size > 0 && prefix.at[0] < UINT8_MAX)
+        range = key_range_of_prefix(matcher->reader->index->search->work, prefix);
     add_segments(matcher, range, &clause->pattern, clause->fields);
 }
 
@@ -155,12 +165,15 @@ static bool has_stem(struct search *search, const struct stemming *stemming, str
     if (bytes_equal(word, stem)) return true;
     if (word.size < STEMMED_SIZE_MIN) return false;
     /* an English stem has the first two bytes of its word, but for those of dying, lying and tying */
-    if (stemming->is_english && (word.at[0] != stem.at[0] || (stem.size > 1 && word.at[1] != stem.at[1] && word.at[1] != 'y')))
+    if (stemming->is_english &&
+        (word.at[0] != stem.at[0] ||
+            (stem.size > 1 && word.at[1] != stem.at[1] && word.at[1] != 'y')))
         return false;
     return bytes_equal(stemmer_stem(search, stemming->stemmer, word), stem);
 }
 
-static void add_fresh(struct word_matcher *matcher, const struct clause *clause, const struct stemming *stemming)
+static void add_fresh(
+    struct word_matcher *matcher, const struct clause *clause, const struct stemming *stemming)
 {
     enum { BYTES_PER_STEP = 64 };
     const struct index *index = matcher->reader->index;
@@ -168,19 +181,24 @@ static void add_fresh(struct word_matcher *matcher, const struct clause *clause,
     struct search *search = index->search;
     struct postings found = {0};
     for (uint64_t number = index->state.first_fresh; number < index->state.next_number; number++) {
-        struct word_reader words = word_reader_of(search, matcher->reader->fresh[number - index->state.first_fresh]);
+        struct word_reader words =
+            word_reader_of(search, matcher->reader->fresh[number - index->state.first_fresh]);
         if (!search_spend(search, words.rest.size / BYTES_PER_STEP)) return;
         while (word_reader_next(&words)) {
-            bool matches = pattern->kind == PATTERN_EXACT ? bytes_equal(words.word, pattern->text)
-                                                          : pattern_matches(search, pattern, words.word);
+            bool matches = pattern->kind == PATTERN_EXACT
+                ? bytes_equal(words.word, pattern->text)
+                : pattern_matches(search, pattern, words.word);
             if (matches ? (clause->fields >> words.field & 1) != 0
-                        : (stemming->fields >> words.field & 1) != 0 && has_stem(search, stemming, words.word))
+                        : (stemming->fields >> words.field & 1) != 0 &&
+                        has_stem(search, stemming, words.word))
                 postings_add(search->work, &found, number, &words);
         }
     }
     if (found.bytes.count == 0 || !WORK_ROOM(search->work, &matcher->chunks, 1)) return;
-    matcher->chunks.at[matcher->chunks.count++] = (struct chunk){
-        .first = found.first, .end = found.last + 1, .bytes = byte_array_view(&found.bytes), .fields = clause->fields};
+    matcher->chunks.at[matcher->chunks.count++] = (struct chunk){.first = found.first,
+        .end = found.last + 1,
+        .bytes = byte_array_view(&found.bytes),
+        .fields = clause->fields};
     matcher->bytes += found.bytes.count;
 }
 
@@ -188,22 +206,27 @@ static struct stemming begin_stemming(const struct text_reader *reader, const st
 {
     struct search *search = reader->index->search;
     const struct schema *schema = &reader->index->schema;
-    const char *language = reader->options->language != NULL ? reader->options->language : schema->language;
+    const char *language =
+        reader->options->language != NULL ? reader->options->language : schema->language;
     struct stemming stemming = {.is_english = strcmp(schema->language, "english") == 0};
-    if (clause->pattern.kind != PATTERN_EXACT || !clause->is_stemmed || (clause->fields & schema->stemmed) == 0)
+    if (clause->pattern.kind != PATTERN_EXACT || !clause->is_stemmed ||
+        (clause->fields & schema->stemmed) == 0)
         return stemming;
     stemming.stemmer = stemmer_open(search, language);
-    stemming.stem = work_copy(search->work, stemmer_stem(search, stemming.stemmer, clause->pattern.text));
+    stemming.stem =
+        work_copy(search->work, stemmer_stem(search, stemming.stemmer, clause->pattern.text));
     if (strcmp(language, schema->language) != 0) {
         stemmer_close(stemming.stemmer);
         stemming.stemmer = stemmer_open(search, schema->language);
     }
-    if (search_ok(search) && stemming.stem.size > 0) stemming.fields = clause->fields & schema->stemmed;
+    if (search_ok(search) && stemming.stem.size > 0)
+        stemming.fields = clause->fields & schema->stemmed;
     return stemming;
 }
 
 /* No occurrence is under two of the terms, so none counts twice. */
-static void add_word(struct word_matcher *matcher, const struct clause *clause, const struct stemming *stemming)
+static void add_word(
+    struct word_matcher *matcher, const struct clause *clause, const struct stemming *stemming)
 {
     struct search *search = matcher->reader->index->search;
     struct bytes word = clause->pattern.text;
@@ -239,7 +262,8 @@ struct word_matcher *word_matcher_new(struct text_reader *reader, const struct c
     }
     add_fresh(matcher, clause, &stemming);
     stemmer_close(stemming.stemmer);
-    if (matcher->chunks.count > 1) qsort(matcher->chunks.at, matcher->chunks.count, sizeof *matcher->chunks.at, by_first);
+    if (matcher->chunks.count > 1)
+        qsort(matcher->chunks.at, matcher->chunks.count, sizeof *matcher->chunks.at, by_first);
     return search_ok(search) ? matcher : NULL;
 }
 
@@ -260,7 +284,8 @@ static void **free_copies_for(struct text_reader *reader, size_t size)
 static uint8_t *copy_chunk(struct text_reader *reader, const struct chunk *chunk)
 {
     struct search *search = reader->index->search;
-    struct bytes bytes = record_must_get(search, index_record(reader->index, chunk->table, chunk->record));
+    struct bytes bytes =
+        record_must_get(search, index_record(reader->index, chunk->table, chunk->record));
     if (!search_expect(search, bytes.size == chunk->bytes.size)) return NULL;
     void **list = free_copies_for(reader, bytes.size), *copy = *list;
     if (copy != NULL) *list = *(void **)copy;
@@ -282,10 +307,13 @@ static void close_chunk(struct word_matcher *matcher, struct open_chunk *open)
 static void open_chunks(struct word_matcher *matcher, uint64_t window)
 {
     struct search *search = matcher->reader->index->search;
-    for (; matcher->opened < matcher->chunks.count && matcher->chunks.at[matcher->opened].first / WINDOW <= window; matcher->opened++) {
+    for (; matcher->opened < matcher->chunks.count &&
+        matcher->chunks.at[matcher->opened].first / WINDOW <= window;
+        matcher->opened++) {
         const struct chunk *chunk = &matcher->chunks.at[matcher->opened];
         if (chunk->end <= window * WINDOW) continue;
-        struct open_chunk open = {.chunk = chunk, .rest = chunk->bytes, .next.number = chunk->first};
+        struct open_chunk open = {
+            .chunk = chunk, .rest = chunk->bytes, .next.number = chunk->first};
         if (chunk->record != 0) open.rest.at = open.copy = copy_chunk(matcher->reader, chunk);
         if (open.rest.at == NULL || !search_expect(search, posting_next(&open.rest, &open.next)) ||
             !WORK_ROOM(search->work, &matcher->open, 1))
@@ -296,7 +324,9 @@ static void open_chunks(struct word_matcher *matcher, uint64_t window)
 
 uint64_t word_matcher_next_window(const struct word_matcher *matcher, uint64_t window)
 {
-    uint64_t least = matcher->opened < matcher->chunks.count ? matcher->chunks.at[matcher->opened].first : NO_NUMBER;
+    uint64_t least = matcher->opened < matcher->chunks.count
+        ? matcher->chunks.at[matcher->opened].first
+        : NO_NUMBER;
     for (size_t i = 0; i < matcher->open.count && least / WINDOW > window; i++) {
         if (matcher->open.at[i].next.number < least) least = matcher->open.at[i].next.number;
     }
@@ -304,7 +334,8 @@ uint64_t word_matcher_next_window(const struct word_matcher *matcher, uint64_t w
     return least / WINDOW > window ? least / WINDOW : window;
 }
 
-static void take_posting(struct word_matcher *matcher, const struct open_chunk *open, struct bitmap *matches)
+static void take_posting(
+    struct word_matcher *matcher, const struct open_chunk *open, struct bitmap *matches)
 {
     struct text_reader *reader = matcher->reader;
     uint64_t offset = open->next.number % WINDOW;
@@ -315,14 +346,16 @@ static void take_posting(struct word_matcher *matcher, const struct open_chunk *
         if ((open->chunk->fields >> occurrence.field & 1) == 0) continue;
         counts = true;
         frequency += reader->weights[occurrence.field];
-        if (matcher->wants_positions && WORK_ROOM(reader->index->search->scratch, &matcher->positions, 1)) {
+        if (matcher->wants_positions &&
+            WORK_ROOM(reader->index->search->scratch, &matcher->positions, 1)) {
             matcher->positions.at[matcher->positions.count++] =
                 offset << POSITION_BITS | occurrence.position;
         }
     }
     if (!counts) return;
     if (matcher->frequencies != NULL) {
-        matcher->frequencies[offset] = frequency + (bitmap_has(matches, offset) ? matcher->frequencies[offset] : 0);
+        matcher->frequencies[offset] =
+            frequency + (bitmap_has(matches, offset) ? matcher->frequencies[offset] : 0);
         reader->lengths[offset] = open->next.length;
     }
     bitmap_set(matches, offset);
@@ -341,7 +374,8 @@ void word_matcher_match(struct word_matcher *matcher, uint64_t window,
         struct open_chunk *open = &matcher->open.at[i];
         bool goes_on = open->chunk->end > window * WINDOW;
         for (; goes_on && open->next.number / WINDOW <= window; postings++) {
-            if (open->next.number / WINDOW == window && bitmap_has(candidates, open->next.number % WINDOW))
+            if (open->next.number / WINDOW == window &&
+                bitmap_has(candidates, open->next.number % WINDOW))
                 take_posting(matcher, open, matches_out);
             goes_on = posting_next(&open->rest, &open->next);
             if (!goes_on && open->rest.size > 0) (void)search_fail(search, ERR_CORRUPT);
@@ -376,8 +410,9 @@ static double count_documents(struct word_matcher *matcher)
     bool wants_positions = matcher->wants_positions;
     uint64_t count = 0;
     matcher->wants_positions = false;
-    for (uint64_t window = 0;
-        (window = numbers_next_window(index, word_matcher_next_window(matcher, window))) != NO_WINDOW; window++) {
+    for (uint64_t window = 0; (window = numbers_next_window(
+                                   index, word_matcher_next_window(matcher, window))) != NO_WINDOW;
+        window++) {
         struct scratch_mark mark = scratch_mark(index->search);
         numbers_in_use(index, window, &in_use);
         word_matcher_match(matcher, window, &in_use, &matches);
@@ -400,9 +435,11 @@ void word_matcher_want_scores(struct word_matcher *matcher)
         matcher->chunks.count = 0;
         return;
     }
-    matcher->idf = reader->options->scorer != SCORER_BM25 ? log2(1 + reader->documents / count)
-                                                          : log(1 + (reader->documents - count + 0.5) / (count + 0.5));
-    if (reader->lengths == NULL) reader->lengths = work_take(work, WINDOW * sizeof *reader->lengths);
+    matcher->idf = reader->options->scorer != SCORER_BM25
+        ? log2(1 + reader->documents / count)
+        : log(1 + (reader->documents - count + 0.5) / (count + 0.5));
+    if (reader->lengths == NULL)
+        reader->lengths = work_take(work, WINDOW * sizeof *reader->lengths);
     matcher->frequencies = work_take(work, WINDOW * sizeof *matcher->frequencies);
 }
 
@@ -412,9 +449,13 @@ double word_matcher_score(const struct word_matcher *matcher, uint32_t offset)
     const struct text_reader *reader = matcher->reader;
     double frequency = matcher->frequencies[offset], length = reader->lengths[offset];
     if (reader->options->scorer == SCORER_DISMAX) return frequency;
-    if (reader->options->scorer == SCORER_OLD_BM25) /* Redis' first one: no length, and k1 as a float */
-        return matcher->idf * frequency / (frequency + (double)(float)k1 * (0.5 + 0.5 * reader->mean_length));
+    if (reader->options->scorer ==
+        SCORER_OLD_BM25) { /* Redis' first one: no length, and k1 as a float */
+        return matcher->idf * frequency /
+            (frequency + (double)(float)k1 * (0.5 + 0.5 * reader->mean_length));
+    }
     if (reader->options->scorer == SCORER_TFIDF) return matcher->idf * frequency;
     if (reader->options->scorer == SCORER_TFIDF_DOCNORM) return matcher->idf * frequency / length;
-    return matcher->idf * frequency * (k1 + 1) / (frequency + k1 * (1 - b + b * length / reader->mean_length));
+    return matcher->idf * frequency * (k1 + 1) /
+        (frequency + k1 * (1 - b + b * length / reader->mean_length));
 }

@@ -18,17 +18,20 @@ bool clause_is_of_values(const struct clause *clause)
 
 /* Declares `leaf`, and iterates over the children of an OR, or else over the clause alone. */
 #define LEAVES_EACH(clause, leaf)                                                                  \
-    for (const struct clause *leaf = (clause)->kind == CLAUSE_OR ? (clause)->first : (clause);     \
+    for (const struct clause *(leaf) = (clause)->kind == CLAUSE_OR ? (clause)->first : (clause);   \
         (leaf) != NULL; (leaf) = (leaf) == (clause) ? NULL : (leaf)->next)
 
 static uint16_t code_of(const struct clause *leaf)
 {
-    return leaf->kind == CLAUSE_MISSING ? code_of_missing(leaf->field) : code_of_values(leaf->field);
+    return leaf->kind == CLAUSE_MISSING ? code_of_missing(leaf->field)
+                                        : code_of_values(leaf->field);
 }
 
 static struct shape circle_of(const struct clause *leaf)
 {
-    return (struct shape){.kind = SHAPE_CIRCLE, .centre = {leaf->longitude, leaf->latitude}, .radius_m = leaf->radius_m};
+    return (struct shape){.kind = SHAPE_CIRCLE,
+        .centre = {leaf->longitude, leaf->latitude},
+        .radius_m = leaf->radius_m};
 }
 
 static bool entry_matches(struct search *search, const struct clause *leaf, struct bytes entry)
@@ -49,7 +52,8 @@ static bool entry_matches(struct search *search, const struct clause *leaf, stru
 }
 
 /* Writes the ranges of keys that have all matching entries, in search->scratch, and returns their count. */
-static size_t ranges_of(struct search *search, const struct clause *leaf, struct key_range ranges_out[SHAPE_RANGES_MAX])
+static size_t ranges_of(
+    struct search *search, const struct clause *leaf, struct key_range ranges_out[SHAPE_RANGES_MAX])
 {
     struct work *work = search->scratch;
     uint16_t code = code_of(leaf);
@@ -58,8 +62,9 @@ static size_t ranges_of(struct search *search, const struct clause *leaf, struct
         struct shape circle = circle_of(leaf);
         size_t count = shape_ranges(&circle, scores);
         for (size_t i = 0; i < count; i++) {
-            ranges_out[i] = (struct key_range){entry_of_number(work, code, sortable_real(scores[i].first)),
-                entry_of_number(work, code, sortable_real(scores[i].end))};
+            ranges_out[i] =
+                (struct key_range){entry_of_number(work, code, sortable_real(scores[i].first)),
+                    entry_of_number(work, code, sortable_real(scores[i].end))};
         }
         return count;
     }
@@ -80,7 +85,8 @@ uint64_t values_count(struct index *index, const struct clause *clause)
     struct search *search = index->search;
     struct key_range ranges[SHAPE_RANGES_MAX];
     uint64_t count = 0;
-    LEAVES_EACH (clause, leaf) {
+    LEAVES_EACH(clause, leaf)
+    {
         struct scratch_mark mark = scratch_mark(search);
         for (size_t i = ranges_of(search, leaf, ranges); i-- > 0;)
             count += tree_count(search, &index->state.values, ranges[i]);
@@ -111,10 +117,13 @@ struct number_set *values_scan(struct index *index, const struct clause *clause)
     struct key_range ranges[SHAPE_RANGES_MAX];
     struct number_set *found = number_set_new(index);
     if (found == NULL) return NULL;
-    LEAVES_EACH (clause, leaf) {
+    LEAVES_EACH(clause, leaf)
+    {
         struct scratch_mark mark = scratch_mark(search);
-        for (size_t i = ranges_of(search, leaf, ranges); i-- > 0;)
-            tree_scan(search, &index->state.values, ranges[i], false, add_match, &(struct scan){search, leaf, found});
+        for (size_t i = ranges_of(search, leaf, ranges); i-- > 0;) {
+            tree_scan(search, &index->state.values, ranges[i], false, add_match,
+                &(struct scan){search, leaf, found});
+        }
         scratch_release(search, mark);
     }
     number_set_finish(found);
@@ -131,9 +140,11 @@ bool values_test(struct index *index, const struct clause *clause, uint64_t numb
     if (!document_record_get(index, number, &record)) return false;
     for (uint64_t tests = 0; !matches && entry_next(search, &record.entries, &entry);) {
         enum { TESTS_TOGETHER = 1024, TESTS_PER_STEP = 4 };
-        LEAVES_EACH (clause, leaf) {
+        LEAVES_EACH(clause, leaf)
+        {
             matches = matches || entry_matches(search, leaf, entry);
-            if (++tests % TESTS_TOGETHER == 0 && !search_spend(search, TESTS_TOGETHER / TESTS_PER_STEP))
+            if (++tests % TESTS_TOGETHER == 0 &&
+                !search_spend(search, TESTS_TOGETHER / TESTS_PER_STEP))
                 record.entries.size = 0;
         }
     }
@@ -159,9 +170,11 @@ static bool visit_tag(void *ctx, const struct tree_entry *stored)
     const struct index *index = walk->index;
     struct bytes entry;
     uint64_t number;
-    if (!entry_split(index->search, stored->key, &entry, &number) || !search_expect(index->search, entry.size > CODE_SIZE))
+    if (!entry_split(index->search, stored->key, &entry, &number) ||
+        !search_expect(index->search, entry.size > CODE_SIZE))
         return false;
-    if (bytes_equal(entry, byte_array_view(&walk->last))) return !(walk->skips_ahead = ++walk->repeats == REPEATS_MAX);
+    if (bytes_equal(entry, byte_array_view(&walk->last)))
+        return !(walk->skips_ahead = ++walk->repeats == REPEATS_MAX);
     if (index->expired != NULL && number_set_has(index->expired, number)) return true;
     walk->last.count = walk->repeats = 0;
     append_bytes(index->search->work, &walk->last, entry);
@@ -172,7 +185,8 @@ void values_each_tag(struct index *index, const struct field *field,
     bool (*each)(void *ctx, struct bytes tag), void *ctx)
 {
     struct work *work = index->search->work;
-    struct key_range range = key_range_of_prefix(work, entry_begin(work, code_of_values(field), bytes_of("", 0), false));
+    struct key_range range =
+        key_range_of_prefix(work, entry_begin(work, code_of_values(field), bytes_of("", 0), false));
     struct tag_walk walk = {.index = index, .each = each, .ctx = ctx};
     do {
         walk.skips_ahead = false;

@@ -15,13 +15,15 @@ enum {
 
 static bool is_within(const struct segment *segment, const struct segment *target)
 {
-    return segment->state == SEGMENT_LIVE && segment->first >= target->first && segment->end <= target->end;
+    return segment->state == SEGMENT_LIVE && segment->first >= target->first &&
+        segment->end <= target->end;
 }
 
 static bool is_free(const struct segments *segments, const struct segment *segment)
 {
     for (size_t i = 0; i < segments->count; i++) {
-        if (segments->at[i].state == SEGMENT_GROWING && is_within(segment, &segments->at[i])) return false;
+        if (segments->at[i].state == SEGMENT_GROWING && is_within(segment, &segments->at[i]))
+            return false;
     }
     return true;
 }
@@ -38,7 +40,8 @@ static uint64_t find_run(const struct segments *segments, size_t last, bool is_i
         count++;
         sum += segment->documents;
         if (segment->documents > largest) largest = segment->documents;
-        if (is_idle ? count >= 2 && 5 * largest <= 4 * sum : count >= SOURCES_MIN && 4 * largest <= sum)
+        if (is_idle ? count >= 2 && 5 * largest <= 4 * sum
+                    : count >= SOURCES_MIN && 4 * largest <= sum)
             first = segment->first;
     }
     return first;
@@ -51,9 +54,11 @@ static bool begin_merge(struct index *index, struct segments *segments, bool is_
         struct segment last = segments->at[i];
         if (last.state != SEGMENT_LIVE || !is_free(segments, &last)) continue;
         uint64_t first = find_run(segments, i, is_idle);
-        if (first == NO_NUMBER && 2 * numbers_count(index, last.first, last.end) <= last.documents) first = last.first;
+        if (first == NO_NUMBER && 2 * numbers_count(index, last.first, last.end) <= last.documents)
+            first = last.first;
         if (first == NO_NUMBER || !WORK_ROOM(index->search->work, segments, 1)) continue;
-        memmove(&segments->at[i + 2], &segments->at[i + 1], (segments->count++ - i - 1) * sizeof last);
+        memmove(
+            &segments->at[i + 2], &segments->at[i + 1], (segments->count++ - i - 1) * sizeof last);
         segments->at[i + 1] = (struct segment){.state = SEGMENT_GROWING,
             .first = first,
             .end = last.end,
@@ -78,14 +83,16 @@ static bool source_next(struct source *source)
 }
 
 /* Copies chunks until the search has taken `until` steps, and at least one. Returns whether those were all. */
-static bool copy_chunks(struct index *index, const struct segments *segments, struct segment *target, uint64_t until)
+static bool copy_chunks(
+    struct index *index, const struct segments *segments, struct segment *target, uint64_t until)
 {
     struct search *search = index->search;
     struct source sources[SOURCES_MAX];
     struct segment_writer writer;
     size_t count = 0;
     for (size_t i = 0; i < segments->count && target->documents > 0; i++) {
-        if (!is_within(&segments->at[i], target) || !search_expect(search, count < SOURCES_MAX)) continue;
+        if (!is_within(&segments->at[i], target) || !search_expect(search, count < SOURCES_MAX))
+            continue;
         struct source *source = &sources[count];
         source->tree = open_tree_new(search, &segments->at[i].tree);
         if (source->tree == NULL) return false;
@@ -98,12 +105,15 @@ static bool copy_chunks(struct index *index, const struct segments *segments, st
         struct bytes term;
         uint64_t first;
         for (struct source *source = sources + 1; source < sources + count; source++) {
-            bool is_less = source->front != least->front ? source->front < least->front
-                                                         : bytes_compare(source->entry.key, least->entry.key) < 0;
+            bool is_less = source->front != least->front
+                ? source->front < least->front
+                : bytes_compare(source->entry.key, least->entry.key) < 0;
             least = is_less ? source : least;
         }
         target->next_key = least->entry.key;
-        if ((!is_first && search_steps(search) >= until) || !chunk_key_split(search, least->entry.key, &term, &first)) break;
+        if ((!is_first && search_steps(search) >= until) ||
+            !chunk_key_split(search, least->entry.key, &term, &first))
+            break;
         segment_writer_add(&writer, term, first, least->entry.value);
         if (!source_next(least)) *least = sources[--count];
     }
@@ -115,7 +125,8 @@ static bool advance_merge(struct index *index, struct segments *segments, uint64
 {
     struct segment *target = NULL, *end = segments->at + segments->count;
     for (struct segment *segment = segments->at; segment < end; segment++) {
-        if (segment->state == SEGMENT_GROWING && (target == NULL || segment->documents < target->documents))
+        if (segment->state == SEGMENT_GROWING &&
+            (target == NULL || segment->documents < target->documents))
             target = segment;
     }
     if (target == NULL || !copy_chunks(index, segments, target, until)) return target != NULL;
@@ -136,8 +147,10 @@ static bool collect_garbage(struct index *index, struct segments *segments, uint
         if (segments->at[i].state != SEGMENT_DEAD) continue;
         while (tree->last_page > 0 && search_ok(search) && search_steps(search) < until)
             record_remove(search, index_record(index, tree->table, tree->last_page--));
-        if (tree->last_page == 0)
-            memmove(&segments->at[i], &segments->at[i + 1], (--segments->count - i) * sizeof *segments->at);
+        if (tree->last_page == 0) {
+            memmove(&segments->at[i], &segments->at[i + 1],
+                (--segments->count - i) * sizeof *segments->at);
+        }
         return true;
     }
     return false;
@@ -154,8 +167,10 @@ bool index_tend_segments(struct index *index, const struct upkeep_limits *limits
     bool has_worked = fresh >= (limits->is_idle ? 1 : limits->fresh_min);
     if (has_worked) segments_flush(index, &segments, FLUSH_SLICES * limits->steps);
     uint64_t flush_steps = search_steps(search) - start;
-    if (flush_steps > 2 * FLUSH_SLICES * limits->steps) flush_steps = 2 * FLUSH_SLICES * limits->steps;
-    has_worked |= begin_merge(index, &segments, limits->is_idle && index->state.first_fresh == index->state.next_number);
+    if (flush_steps > limits->steps * 2 * FLUSH_SLICES)
+        flush_steps = limits->steps * 2 * FLUSH_SLICES;
+    has_worked |= begin_merge(
+        index, &segments, limits->is_idle && index->state.first_fresh == index->state.next_number);
     uint64_t until = search_steps(search) + limits->steps + MERGING_PER_FLUSH * flush_steps;
     while (search_ok(search) && search_steps(search) < until &&
         (collect_garbage(index, &segments, until) || advance_merge(index, &segments, until)))

@@ -32,16 +32,20 @@ static void compare(struct nearest *nearest, const uint64_t *numbers, size_t cou
     double distances[READ_TOGETHER];
     vectors_distances(nearest->index, nearest->query, numbers, count, distances);
     for (size_t i = 0; i < count; i++) {
-        if (distances[i] <= farthest(nearest)) /* not for NaN */
-            top_offer(&nearest->top, &(struct ranked){.number = numbers[i], .score = -distances[i]});
+        if (distances[i] <= farthest(nearest)) { /* not for NaN */
+            top_offer(
+                &nearest->top, &(struct ranked){.number = numbers[i], .score = -distances[i]});
+        }
     }
 }
 
-static void compare_window(struct nearest *nearest, uint64_t window, const struct bitmap *candidates)
+static void compare_window(
+    struct nearest *nearest, uint64_t window, const struct bitmap *candidates)
 {
     uint64_t numbers[READ_TOGETHER];
     size_t count = 0;
-    BITMAP_EACH (candidates, offset) {
+    BITMAP_EACH(candidates, offset)
+    {
         numbers[count++] = window * WINDOW + offset;
         if (count < READ_TOGETHER) continue;
         compare(nearest, numbers, count);
@@ -56,7 +60,8 @@ static void compare_collected(struct nearest *nearest)
 {
     size_t count = nearest->numbers.count;
     radix_sort(nearest->bounds, nearest->bounds + BOUNDS_MAX, count);
-    for (size_t i = 0, taken = READ_TOGETHER; taken == READ_TOGETHER && search_ok(nearest->index->search);) {
+    for (size_t i = 0, taken = READ_TOGETHER;
+        taken == READ_TOGETHER && search_ok(nearest->index->search);) {
         uint64_t numbers[READ_TOGETHER], limit = sortable_real(farthest(nearest));
         for (taken = 0; taken < READ_TOGETHER && i < count && nearest->bounds[i].key <= limit; i++)
             numbers[taken++] = nearest->numbers.at[nearest->bounds[i].value];
@@ -69,7 +74,8 @@ static void collect(struct nearest *nearest, uint64_t number, float bound)
 {
     size_t count = nearest->numbers.count;
     uint64_t key = sortable_real(bound) >> 32 << 32; /* fewer bytes to sort by */
-    if (count > 0 && nearest->numbers.at[count - 1] == number) { /* another vector of the same document */
+    if (count > 0 &&
+        nearest->numbers.at[count - 1] == number) { /* another vector of the same document */
         if (key < nearest->bounds[count - 1].key) nearest->bounds[count - 1].key = key;
         return;
     }
@@ -79,13 +85,15 @@ static void collect(struct nearest *nearest, uint64_t number, float bound)
     nearest->bounds[count] = (struct radix_item){key, (uint32_t)count};
 }
 
-static void estimate_window(struct nearest *nearest, const struct code_query *codes, uint64_t window, const struct bitmap *candidates)
+static void estimate_window(struct nearest *nearest, const struct code_query *codes,
+    uint64_t window, const struct bitmap *candidates)
 {
     struct search *search = nearest->index->search;
     const struct field *field = nearest->query->field;
     uint32_t numbers = block_numbers(field);
     size_t stride = 1 + code_size(&field->vector);
-    for (uint32_t first = 0; (first = bitmap_next(candidates, first) / numbers * numbers) < WINDOW; first += numbers) {
+    for (uint32_t first = 0; (first = bitmap_next(candidates, first) / numbers * numbers) < WINDOW;
+        first += numbers) {
         struct scratch_mark mark = scratch_mark(search);
         struct bytes block = block_get(nearest->index, field, window * WINDOW + first).bytes;
         size_t count = block.size / stride;
@@ -95,7 +103,8 @@ static void estimate_window(struct nearest *nearest, const struct code_query *co
         double limit = farthest(nearest);
         for (size_t i = 0; i < count; i++) {
             uint32_t offset = first + block.at[i * stride] % numbers;
-            if (bounds[i] <= limit && bitmap_has(candidates, offset)) collect(nearest, window * WINDOW + offset, bounds[i]);
+            if (bounds[i] <= limit && bitmap_has(candidates, offset))
+                collect(nearest, window * WINDOW + offset, bounds[i]);
         }
         scratch_release(search, mark);
     }
@@ -106,8 +115,10 @@ struct ranked_list nearest_find(
 {
     struct search *search = index->search;
     const struct vector_type *type = &query->nearest->field->vector;
-    uint64_t wanted = query->nearest_count < candidates->count ? query->nearest_count : candidates->count;
-    struct nearest nearest = {.index = index, .query = query->nearest, .top = {search, BY_SCORE, wanted}};
+    uint64_t wanted =
+        query->nearest_count < candidates->count ? query->nearest_count : candidates->count;
+    struct nearest nearest = {
+        .index = index, .query = query->nearest, .top = {search, BY_SCORE, wanted}};
     const struct code_query *codes = NULL;
     struct bitmap bitmap;
     if (type->has_codes && candidates->count > EXACT_MAX) {
@@ -118,7 +129,9 @@ struct ranked_list nearest_find(
         nearest.bounds = work_take(search->work, sizeof *nearest.bounds * 2 * BOUNDS_MAX);
         (void)WORK_ROOM(search->work, &nearest.numbers, BOUNDS_MAX);
     }
-    for (uint64_t window = 0; wanted > 0 && search_ok(search) && (window = number_set_next_window(candidates, window)) != NO_WINDOW; window++) {
+    for (uint64_t window = 0; wanted > 0 && search_ok(search) &&
+        (window = number_set_next_window(candidates, window)) != NO_WINDOW;
+        window++) {
         number_set_window(candidates, window, &bitmap);
         if (codes != NULL) {
             estimate_window(&nearest, codes, window, &bitmap);

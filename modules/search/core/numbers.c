@@ -85,7 +85,8 @@ static struct window_spans *empty_windows(struct index *index)
     struct window_spans *spans = work_take_zeroed(search->work, 1, sizeof *spans);
     if (index->state.next_number - index->state.documents >= WINDOW)
         (void)record_read(search, index_record(index, TABLE_META, META_EMPTY_WINDOWS), &record);
-    for (uint64_t window = 0; spans != NULL && record.bytes.size > 0 && WORK_ROOM(search->work, spans, 1);)
+    for (uint64_t window = 0;
+        spans != NULL && record.bytes.size > 0 && WORK_ROOM(search->work, spans, 1);)
         spans->at[spans->count++] = window += take_varint(search, &record.bytes);
     if (spans == NULL || !search_expect(search, spans->count % 2 == 0)) return NULL;
     return index->empty_windows = spans;
@@ -135,7 +136,8 @@ uint64_t numbers_count(struct index *index, uint64_t first, uint64_t end)
     uint64_t count = 0;
     if (index->state.documents == index->state.next_number) return end - first;
     for (uint64_t window = first / WINDOW;
-        (window = numbers_next_window(index, window)) != NO_WINDOW && window * WINDOW < end; window++) {
+        (window = numbers_next_window(index, window)) != NO_WINDOW && window * WINDOW < end;
+        window++) {
         numbers_in_use(index, window, &used);
         fill_below(&edge, end - window * WINDOW);
         bitmap_and(&used, &edge);
@@ -227,8 +229,8 @@ void number_set_add_window(struct number_set *set, uint64_t window, const struct
         bitmap_or(&set->bitmaps[window], bitmap);
         return;
     }
-    BITMAP_EACH (bitmap, offset)
-        number_set_add(set, window * WINDOW + offset);
+    BITMAP_EACH(bitmap, offset)
+    number_set_add(set, window * WINDOW + offset);
 }
 
 void number_set_finish(struct number_set *set)
@@ -249,8 +251,10 @@ void number_set_finish(struct number_set *set)
 
 bool number_set_has(const struct number_set *set, uint64_t number)
 {
-    if (set->bitmaps != NULL)
-        return number / WINDOW < set->windows && bitmap_has(&set->bitmaps[number / WINDOW], number % WINDOW);
+    if (set->bitmaps != NULL) {
+        return number / WINDOW < set->windows &&
+            bitmap_has(&set->bitmaps[number / WINDOW], number % WINDOW);
+    }
     size_t i = lower_bound(set->array.at, set->array.count, number);
     return i < set->array.count && set->array.at[i] == number;
 }

@@ -10,7 +10,8 @@
 enum { VALUE_GAP = 100, FIELD_GAP = 1 };
 
 /* Writes the words of a text, each behind its size. Returns their end. */
-static uint8_t *put_words(const struct schema *schema, struct bytes text, uint8_t *at, uint64_t *count_out)
+static uint8_t *put_words(
+    const struct schema *schema, struct bytes text, uint8_t *at, uint64_t *count_out)
 {
     *count_out = 0;
     for (size_t size; (size = word_next(&text, at + 1)) > 0;) {
@@ -34,7 +35,9 @@ struct bytes words_encode(struct index *index, const struct extract *extract, ui
         if (content->field->type == FIELD_TEXT)
             most += GAP_SIZE + VARINT_MAX + 2 * content->bytes.size;
     }
-    uint8_t *first = most > 0 && work_spend(work, most / 2 / BYTES_PER_STEP) ? work_take(work, VARINT_MAX + most) : NULL;
+    uint8_t *first = most > 0 && work_spend(work, most / 2 / BYTES_PER_STEP)
+        ? work_take(work, VARINT_MAX + most)
+        : NULL;
     if (first == NULL) return bytes_of("", 0);
     first += VARINT_MAX;
     uint8_t *at = first;
@@ -102,7 +105,8 @@ double words_highest_frequency(struct index *index, uint64_t number)
         if (field->type == FIELD_TEXT) weights[field->text_number] = field->weight;
     }
     struct word_reader reader = word_reader_of(search, words_encode(index, &extract, &length));
-    while (word_reader_next(&reader) && search_spend(search, 2) && WORK_ROOM(search->scratch, &words, 1))
+    while (word_reader_next(&reader) && search_spend(search, 2) &&
+        WORK_ROOM(search->scratch, &words, 1))
         words.at[words.count++] = (struct weighted_word){reader.word, weights[reader.field]};
     if (words.count > 0) qsort(words.at, words.count, sizeof *words.at, by_word);
     for (size_t i = 0; i < words.count; i++) {

@@ -61,8 +61,8 @@ struct postings {
 };
 
 /* Adds the word that a reader has just read. Documents and words come in their order. */
-void postings_add(
-    struct work *work, struct postings *postings, uint64_t number, const struct word_reader *reader);
+void postings_add(struct work *work, struct postings *postings, uint64_t number,
+    const struct word_reader *reader);
 
 struct posting {
     uint64_t number; /* before the first posting_next(): the first number of the postings */

@@ -230,7 +230,8 @@ static void apply_slop(struct clause *clause, const struct query_options *option
         clause->slop = options->slop;
         clause->in_order = options->in_order;
     }
-    for (struct clause *child = clause != NULL ? clause->first : NULL; child != NULL; child = child->next)
+    for (struct clause *child = clause != NULL ? clause->first : NULL; child != NULL;
+        child = child->next)
         apply_slop(child, options);
 }
 

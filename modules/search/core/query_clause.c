@@ -114,7 +114,8 @@ static struct clause *empty_text_clause(struct parser *parser)
 
 static bool is_ignored(const struct parser *parser, struct bytes word)
 {
-    return !parser->query->options.keeps_stop_words && is_stop_word(&parser->schema->stop_words, word);
+    return !parser->query->options.keeps_stop_words &&
+        is_stop_word(&parser->schema->stop_words, word);
 }
 
 /* A phrase is split as a document is. In dialect 2 its stop words count, so that it matches nothing. */

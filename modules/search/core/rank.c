@@ -11,12 +11,14 @@ struct run {
 };
 
 /* Returns a clause that also requires one of the numbers. */
-static const struct clause *restricted(struct search *search, const struct clause *clause, const struct number_set *numbers)
+static const struct clause *restricted(
+    struct search *search, const struct clause *clause, const struct number_set *numbers)
 {
     struct clause *all = work_take(search->work, 3 * sizeof *all);
     if (all == NULL || numbers == NULL) return clause;
     all[0] = (struct clause){.kind = CLAUSE_AND, .first = &all[1], .weight = 1, .slop = -1};
-    all[1] = (struct clause){.kind = CLAUSE_NUMBERS, .next = &all[2], .weight = 1, .numbers = numbers};
+    all[1] =
+        (struct clause){.kind = CLAUSE_NUMBERS, .next = &all[2], .weight = 1, .numbers = numbers};
     all[2] = *clause;
     all[2].next = NULL;
     return all;
@@ -32,7 +34,8 @@ static struct run run_of(struct index *index, const struct query *query)
     for (size_t i = 0; i < keys->count; i++) {
         struct scratch_mark mark = scratch_mark(search);
         struct document_record record;
-        if (document_record_find(index, keys->at[i], &record)) number_set_add(numbers, record.number);
+        if (document_record_find(index, keys->at[i], &record))
+            number_set_add(numbers, record.number);
         scratch_release(search, mark);
     }
     number_set_finish(numbers);
@@ -40,7 +43,8 @@ static struct run run_of(struct index *index, const struct query *query)
     return run;
 }
 
-static bool add_window(void *set, uint64_t window, const struct bitmap *matches, const double *scores)
+static bool add_window(
+    void *set, uint64_t window, const struct bitmap *matches, const double *scores)
 {
     (void)scores;
     number_set_add_window(set, window, matches);
@@ -65,10 +69,12 @@ struct scored_numbers {
     double uniform;
 };
 
-static bool note_scores(void *ctx, uint64_t window, const struct bitmap *matches, const double *scores)
+static bool note_scores(
+    void *ctx, uint64_t window, const struct bitmap *matches, const double *scores)
 {
     struct scored_numbers *all = ctx;
-    BITMAP_EACH (matches, offset) {
+    BITMAP_EACH(matches, offset)
+    {
         all->scores[all->numbers.count] = scores != NULL ? scores[offset] : all->uniform;
         all->numbers.at[all->numbers.count++] = window * WINDOW + offset;
     }
@@ -84,13 +90,17 @@ static struct ranked_list find_nearest(const struct run *run, bool wants_scores)
     struct ranked_list found = nearest_find(run->index, run->query, candidates);
     struct number_set *numbers = number_set_new(run->index);
     struct scored_numbers all = {
-        .scores = work_take(search->work, found.count * sizeof *all.scores), .uniform = uniform_score(run->index)};
-    if (!WORK_ROOM(search->work, &all.numbers, found.count) || !search_ok(search)) return (struct ranked_list){0};
+        .scores = work_take(search->work, found.count * sizeof *all.scores),
+        .uniform = uniform_score(run->index)};
+    if (!WORK_ROOM(search->work, &all.numbers, found.count) || !search_ok(search))
+        return (struct ranked_list){0};
     for (size_t i = 0; i < found.count && wants_scores; i++)
         number_set_add(numbers, found.at[i].number);
     number_set_finish(numbers);
-    if (wants_scores)
-        match_all(run->index, &run->query->options, restricted(search, run->root, numbers), true, note_scores, &all);
+    if (wants_scores) {
+        match_all(run->index, &run->query->options, restricted(search, run->root, numbers), true,
+            note_scores, &all);
+    }
     for (size_t i = 0; i < found.count; i++) {
         size_t place = lower_bound(all.numbers.at, all.numbers.count, found.at[i].number);
         found.at[i].score = place < all.numbers.count ? all.scores[place] : 0;
@@ -111,17 +121,23 @@ static bool visit_one(const struct visit *visit, uint64_t number, double score)
 {
     struct search *search = visit->run->index->search;
     struct scratch_mark mark = scratch_mark(search);
-    struct hit hit = {.index = visit->run->index, .query = visit->run->query, .number = number, .score = visit->wants_scores ? score : 0};
+    struct hit hit = {.index = visit->run->index,
+        .query = visit->run->query,
+        .number = number,
+        .score = visit->wants_scores ? score : 0};
     bool goes_on = search_spend(search, 1) && visit->each(visit->ctx, &hit);
     scratch_release(search, mark);
     return goes_on;
 }
 
-static bool visit_window(void *ctx, uint64_t window, const struct bitmap *matches, const double *scores)
+static bool visit_window(
+    void *ctx, uint64_t window, const struct bitmap *matches, const double *scores)
 {
     const struct visit *visit = ctx;
-    BITMAP_EACH (matches, offset) {
-        if (!visit_one(visit, window * WINDOW + offset, scores != NULL ? scores[offset] : uniform_score(visit->run->index)))
+    BITMAP_EACH(matches, offset)
+    {
+        if (!visit_one(visit, window * WINDOW + offset,
+                scores != NULL ? scores[offset] : uniform_score(visit->run->index)))
             return false;
     }
     return true;
@@ -131,7 +147,8 @@ static void visit_all(struct visit visit)
 {
     const struct run *run = visit.run;
     if (run->query->nearest == NULL) {
-        match_all(run->index, &run->query->options, run->root, visit.wants_scores, visit_window, &visit);
+        match_all(
+            run->index, &run->query->options, run->root, visit.wants_scores, visit_window, &visit);
         return;
     }
     struct ranked_list found = find_nearest(run, visit.wants_scores);
@@ -154,12 +171,14 @@ struct collector {
     struct top top;
 };
 
-static bool offer_by_score(void *ctx, uint64_t window, const struct bitmap *matches, const double *scores)
+static bool offer_by_score(
+    void *ctx, uint64_t window, const struct bitmap *matches, const double *scores)
 {
     struct collector *collector = ctx;
     struct top *top = &collector->top;
     top->list.total += bitmap_count(matches);
-    BITMAP_EACH (matches, offset) {
+    BITMAP_EACH(matches, offset)
+    {
         double score = scores != NULL ? scores[offset] : uniform_score(collector->run->index);
         if (!top_is_full(top) || (top->most > 0 && score > top->list.at[0].score)) {
             top_offer(top, &(struct ranked){.number = window * WINDOW + offset, .score = score});
@@ -175,7 +194,9 @@ static bool offer_by_key(void *ctx, struct hit *hit)
     struct collector *collector = ctx;
     collector->top.list.total++;
     top_offer(&collector->top,
-        &(struct ranked){.number = hit->number, .score = hit->score, .sort_key = hit_get_sortable(hit, collector->sort_by)});
+        &(struct ranked){.number = hit->number,
+            .score = hit->score,
+            .sort_key = hit_get_sortable(hit, collector->sort_by)});
     return true;
 }
 
@@ -192,13 +213,15 @@ static bool offer_in_order(void *ctx, const struct tree_entry *stored)
     struct hit hit = {.index = collector->run->index, .query = collector->run->query};
     struct search *search = hit.index->search;
     struct bytes entry;
-    if (!entry_split(search, stored->key, &entry, &hit.number) || !search_expect(search, entry.size == CODE_SIZE + sizeof(uint64_t)))
+    if (!entry_split(search, stored->key, &entry, &hit.number) ||
+        !search_expect(search, entry.size == CODE_SIZE + sizeof(uint64_t)))
         return false;
     if (number_set_has(walk->matches, hit.number)) {
         struct scratch_mark mark = scratch_mark(search);
         struct cell key = hit_get(&hit, collector->sort_by);
         /* a document with several numbers has its place by the first */
-        if (key.kind == CELL_NUMBER && sortable_real(key.number) == load_u64_be(entry.at + CODE_SIZE))
+        if (key.kind == CELL_NUMBER &&
+            sortable_real(key.number) == load_u64_be(entry.at + CODE_SIZE))
             top_offer(&collector->top, &(struct ranked){.number = hit.number, .sort_key = key});
         scratch_release(search, mark);
     }
@@ -218,9 +241,12 @@ static void collect_by_number(struct collector *collector, const struct field *f
     if (matches == NULL) return;
     struct ordered_walk walk = {collector, matches, ENTRIES_PER_RECORD * matches->count};
     if (matches->count > top->most &&
-        (double)top->most * (double)index->state.documents / (double)matches->count < (double)walk.entries_left) {
-        struct key_range range = key_range_of_prefix(work, entry_begin(work, code_of_values(field), bytes_of("", 0), false));
-        tree_scan(index->search, &index->state.values, range, top->order == BY_FALLING_KEY, offer_in_order, &walk);
+        (double)top->most * (double)index->state.documents / (double)matches->count <
+            (double)walk.entries_left) {
+        struct key_range range = key_range_of_prefix(
+            work, entry_begin(work, code_of_values(field), bytes_of("", 0), false));
+        tree_scan(index->search, &index->state.values, range, top->order == BY_FALLING_KEY,
+            offer_in_order, &walk);
         top->list.total = matches->count;
         if (top_is_full(top)) return;
         top->list.total = top->list.count = 0;
@@ -244,8 +270,9 @@ struct ranked_list query_rank(
     if (is_sorted) collector.top.order = ranking->is_descending ? BY_FALLING_KEY : BY_RISING_KEY;
     if (!is_sorted) {
         match_all(index, &query->options, run.root, ranking->most > 0, offer_by_score, &collector);
-    } else if (field != NULL && field->type == FIELD_NUMERIC && (field->flags & FIELD_NOINDEX) == 0 &&
-        !index->may_lack_keys && query->nearest == NULL && !ranking->needs_scores) {
+    } else if (field != NULL && field->type == FIELD_NUMERIC &&
+        (field->flags & FIELD_NOINDEX) == 0 && !index->may_lack_keys && query->nearest == NULL &&
+        !ranking->needs_scores) {
         collect_by_number(&collector, field);
     } else {
         visit_all((struct visit){&run, ranking->needs_scores, offer_by_key, &collector});

@@ -39,7 +39,8 @@ void record_put(
     struct collection_store *store = records_store(search);
     if (!search_spend(search, STEPS_TO_READ + bytes.size / BYTES_PER_STEP)) return;
     if (old != NULL && old->bytes.size == 0) old = NULL;
-    uint8_t *room = store->put(store, record_key_bytes(search->store->slot, key, at), bytes.size, old);
+    uint8_t *room =
+        store->put(store, record_key_bytes(search->store->slot, key, at), bytes.size, old);
     if (room == NULL) {
         (void)search_fail(search, ERR_AGAIN);
     } else {
@@ -66,7 +67,8 @@ void records_prefetch(
     for (size_t i = 0; i < count; i++) {
         key.number = numbers[i];
         (void)record_key_bytes(search->store->slot, key, keys[i % BATCH]);
-        if (i % BATCH == BATCH - 1 || i + 1 == count) store->prefetch(store, keys[0], i % BATCH + 1);
+        if (i % BATCH == BATCH - 1 || i + 1 == count)
+            store->prefetch(store, keys[0], i % BATCH + 1);
     }
 }
 
@@ -94,7 +96,8 @@ static struct overlaid **chain_of(struct collection_store *store, struct bytes k
     return &((struct overlay *)store)->chains[hash64(0, key) % OVERLAY_CHAINS];
 }
 
-static enum err overlay_get(struct collection_store *store, struct bytes key, struct value *record_out)
+static enum err overlay_get(
+    struct collection_store *store, struct bytes key, struct value *record_out)
 {
     struct collection_store *below = &((struct overlay *)store)->search->store->parts;
     const struct overlaid *found = *chain_of(store, key);
@@ -108,7 +111,8 @@ static enum err overlay_get(struct collection_store *store, struct bytes key, st
 static struct overlaid *overlay_add(struct collection_store *store, struct bytes key, size_t size)
 {
     struct overlaid **chain = chain_of(store, key);
-    struct overlaid *added = work_take(((struct overlay *)store)->search->work, sizeof *added + size);
+    struct overlaid *added =
+        work_take(((struct overlay *)store)->search->work, sizeof *added + size);
     if (added == NULL) return NULL;
     *added = (struct overlaid){.older = *chain, .size = size};
     memcpy(added->key, key.at, key.size);

@@ -23,7 +23,14 @@ enum {
 };
 
 /* The records of an index's TABLE_META. storage/index_id.h has those of the bucket. */
-enum { META_SCHEMA = 1, META_STATE, META_SEGMENTS, META_EMPTY_WINDOWS, META_FAILURES, META_BACKFILL };
+enum {
+    META_SCHEMA = 1,
+    META_STATE,
+    META_SEGMENTS,
+    META_EMPTY_WINDOWS,
+    META_FAILURES,
+    META_BACKFILL
+};
 
 struct record_key {
     uint32_t index, table;

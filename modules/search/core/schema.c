@@ -11,7 +11,8 @@ static int accept_name(
     struct arguments *arguments, const char *const *names, int count, uint32_t allowed)
 {
     for (int i = 0; i < count && arguments->count > 0; i++) {
-        if ((allowed >> i & 1) == 0 || !bytes_equal_nocase(arguments->at[0], bytes_of_text(names[i])))
+        if ((allowed >> i & 1) == 0 ||
+            !bytes_equal_nocase(arguments->at[0], bytes_of_text(names[i])))
             continue;
         (void)arguments_text(arguments, names[i]);
         return i;
@@ -61,8 +62,10 @@ static void parse_field_options(struct arguments *arguments, struct field *field
             field->flags |= 1u << flag;
         } else if (field->type == FIELD_TEXT && arguments_accept(arguments, "weight")) {
             field->weight = arguments_real(arguments, "weight");
-            if (!(field->weight >= 0 && field->weight <= UINT32_MAX))
-                (void)search_refuse(arguments->search, "Bad arguments for weight: it must be from 0 to 2^32");
+            if (!(field->weight >= 0 && field->weight <= UINT32_MAX)) {
+                (void)search_refuse(
+                    arguments->search, "Bad arguments for weight: it must be from 0 to 2^32");
+            }
         } else if (field->type == FIELD_TAG && arguments_accept(arguments, "separator")) {
             parse_separator(arguments, field);
         } else {
@@ -96,8 +99,10 @@ static void parse_field(struct arguments *arguments, struct schema *schema)
         (field.type == FIELD_NUMERIC || (field.flags & FIELD_CASESENSITIVE) != 0 ||
             schema->type == TYPE_JSON))
         field.flags |= FIELD_UNF;
-    if ((field.flags & FIELD_NOINDEX) != 0 && (field.flags & FIELD_INDEXMISSING) != 0)
-        (void)search_refuse(search, "Field `%.*s` cannot have both NOINDEX and INDEXMISSING", SHOWN(field.name));
+    if ((field.flags & FIELD_NOINDEX) != 0 && (field.flags & FIELD_INDEXMISSING) != 0) {
+        (void)search_refuse(
+            search, "Field `%.*s` cannot have both NOINDEX and INDEXMISSING", SHOWN(field.name));
+    }
     if (schema->fields.count == FIELDS_MAX)
         (void)search_refuse(search, "Schema is limited to %d fields", (int)FIELDS_MAX);
     if (field.type == FIELD_TEXT && schema->text_fields == TEXT_FIELDS_MAX)
@@ -131,7 +136,8 @@ static void parse_option(struct arguments *arguments, struct schema *schema)
         schema->language = language_find(search, arguments_text(arguments, "LANGUAGE"));
     } else if (arguments_accept(arguments, "score")) {
         schema->score = arguments_real(arguments, "SCORE");
-        if (schema->score < 0 || schema->score > 1) (void)search_refuse(search, "Invalid score: it must be from 0 to 1");
+        if (schema->score < 0 || schema->score > 1)
+            (void)search_refuse(search, "Invalid score: it must be from 0 to 1");
     } else if (arguments_accept(arguments, "stopwords")) {
         schema->stop_words = stop_words_of(arguments_list(arguments, "STOPWORDS"));
     } else if (arguments_accept(arguments, "skipinitialscan")) {

@@ -11,7 +11,8 @@
 enum { FIELDS_MAX = 1024, TEXT_FIELDS_MAX = 128 };
 
 /* A bit for each text field, by its `text_number`. */
-__extension__ typedef unsigned __int128 text_mask __attribute__((aligned(8))); /* as work_take() aligns */
+__extension__ typedef unsigned __int128 text_mask
+    __attribute__((aligned(8))); /* as work_take() aligns */
 
 enum field_type { FIELD_TEXT, FIELD_TAG, FIELD_NUMERIC, FIELD_GEO, FIELD_VECTOR, FIELD_TYPES };
 
@@ -42,7 +43,13 @@ struct field {
     struct vector_type vector; /* VECTOR */
 };
 
-enum index_options { INDEX_NOOFFSETS = 1, INDEX_NOHL = 2, INDEX_NOFIELDS = 4, INDEX_NOFREQS = 8, INDEX_MAXTEXTFIELDS = 16 };
+enum index_options {
+    INDEX_NOOFFSETS = 1,
+    INDEX_NOHL = 2,
+    INDEX_NOFIELDS = 4,
+    INDEX_NOFREQS = 8,
+    INDEX_MAXTEXTFIELDS = 16
+};
 enum { INDEX_OPTIONS = 5 };
 extern const char *const index_option_names[INDEX_OPTIONS];
 
@@ -54,7 +61,8 @@ struct schema {
     const char *language; /* see language_find() */
     double score; /* multiplies the scores of all documents */
     struct stop_words stop_words;
-    uint32_t options; /* enum index_options: they save memory in Redis, and are only reported here */
+    uint32_t
+        options; /* enum index_options: they save memory in Redis, and are only reported here */
     bool skips_existing; /* SKIPINITIALSCAN */
     ARRAY(struct field) fields;
     uint32_t text_fields;

@@ -10,7 +10,8 @@ struct segments segments_load(struct index *index)
     struct search *search = index->search;
     struct segments segments = {.last_table = TABLE_SEGMENTS};
     struct value record;
-    if (!record_read(search, index_record(index, TABLE_META, META_SEGMENTS), &record)) return segments;
+    if (!record_read(search, index_record(index, TABLE_META, META_SEGMENTS), &record))
+        return segments;
     struct bytes rest = work_copy(search->work, record.bytes);
     segments.last_table = (uint32_t)take_varint(search, &rest);
     while (rest.size > 0 && WORK_ROOM(search->work, &segments, 1)) {
@@ -22,7 +23,8 @@ struct segments segments_load(struct index *index)
         segment->documents = take_varint(search, &rest);
         segment->bytes = take_varint(search, &rest);
         segment->postings = take_varint(search, &rest);
-        segment->tree = (struct tree_header){.index = index->number, .table = (uint32_t)take_varint(search, &rest)};
+        segment->tree = (struct tree_header){
+            .index = index->number, .table = (uint32_t)take_varint(search, &rest)};
         tree_header_take(search, &rest, &segment->tree);
         segment->next_key = take_sized(search, &rest);
         (void)search_expect(search,
@@ -40,17 +42,19 @@ void segments_save(struct index *index, const struct segments *segments)
     append_varint(work, &out, segments->last_table);
     for (size_t i = 0; i < segments->count; i++) {
         const struct segment *segment = &segments->at[i];
-        const uint64_t numbers[] = {segment->state, segment->first, segment->end, segment->documents,
-            segment->bytes, segment->postings, segment->tree.table};
+        const uint64_t numbers[] = {segment->state, segment->first, segment->end,
+            segment->documents, segment->bytes, segment->postings, segment->tree.table};
         for (size_t k = 0; k < sizeof numbers / sizeof *numbers; k++)
             append_varint(work, &out, numbers[k]);
         tree_header_put(work, &out, &segment->tree);
         append_sized(work, &out, segment->next_key);
     }
-    record_put(index->search, index_record(index, TABLE_META, META_SEGMENTS), byte_array_view(&out), NULL);
+    record_put(
+        index->search, index_record(index, TABLE_META, META_SEGMENTS), byte_array_view(&out), NULL);
 }
 
-bool chunk_key_split(struct search *search, struct bytes key, struct bytes *term_out, uint64_t *first_out)
+bool chunk_key_split(
+    struct search *search, struct bytes key, struct bytes *term_out, uint64_t *first_out)
 {
     const uint8_t *end = key.size > 0 ? memchr(key.at, 0, key.size) : NULL;
     if (end == NULL || end == key.at) return search_fail(search, ERR_CORRUPT);
@@ -61,7 +65,8 @@ bool chunk_key_split(struct search *search, struct bytes key, struct bytes *term
 
 /* ---- writing ---- */
 
-bool segment_writer_begin(struct index *index, struct segment *segment, struct segment_writer *writer_out)
+bool segment_writer_begin(
+    struct index *index, struct segment *segment, struct segment_writer *writer_out)
 {
     *writer_out = (struct segment_writer){
         .index = index, .segment = segment, .tree = open_tree_new(index->search, &segment->tree)};
@@ -87,7 +92,9 @@ static bool is_in_use(struct segment_writer *writer, uint64_t number)
 static void write_chunk(struct segment_writer *writer)
 {
     struct byte_array *key = &writer->key;
-    if (writer->chunk.bytes.count == 0 || !WORK_ROOM(writer->index->search->work, key, 1 + SORTABLE_MAX)) return;
+    if (writer->chunk.bytes.count == 0 ||
+        !WORK_ROOM(writer->index->search->work, key, 1 + SORTABLE_MAX))
+        return;
     key->at[key->count] = 0;
     size_t size = key->count + 1 + sortable_put(key->at + key->count + 1, writer->chunk.first);
     open_tree_add(writer->tree, bytes_of(key->at, size), byte_array_view(&writer->chunk.bytes));
@@ -111,7 +118,8 @@ void segment_writer_add(
     struct postings *chunk = &writer->chunk;
     struct bytes run = {0};
     for (struct posting posting = {.number = first}; postings.size > 0;) {
-        if (!posting_next(&postings, &posting) || posting.number < segment->first || posting.number >= segment->end) {
+        if (!posting_next(&postings, &posting) || posting.number < segment->first ||
+            posting.number >= segment->end) {
             (void)search_fail(search, ERR_CORRUPT);
             return;
         }

@@ -32,7 +32,8 @@ struct segments {
 struct segments segments_load(struct index *index);
 void segments_save(struct index *index, const struct segments *segments);
 /* Takes a key of a segment apart. False: it is malformed, and the operation has ended. */
-bool chunk_key_split(struct search *search, struct bytes key, struct bytes *term_out, uint64_t *first_out);
+bool chunk_key_split(
+    struct search *search, struct bytes key, struct bytes *term_out, uint64_t *first_out);
 
 /* Writes postings to a segment, in the order of terms and numbers. */
 struct segment_writer {
@@ -41,11 +42,13 @@ struct segment_writer {
     struct open_tree *tree;
     struct byte_array key; /* has the term of the chunk */
     struct postings chunk;
-    struct bitmap **in_use; /* by window from the segment's first, once read; NULL: all numbers are in use */
+    struct bitmap *
+        *in_use; /* by window from the segment's first, once read; NULL: all numbers are in use */
 };
 
 /* False: the operation has ended. */
-bool segment_writer_begin(struct index *index, struct segment *segment, struct segment_writer *writer_out);
+bool segment_writer_begin(
+    struct index *index, struct segment *segment, struct segment_writer *writer_out);
 /* Adds postings, except those of numbers that were given up. */
 void segment_writer_add(
     struct segment_writer *writer, struct bytes term, uint64_t first, struct bytes postings);

@@ -2,8 +2,12 @@
 
 static bool precedes(const struct top *top, const struct ranked *left, const struct ranked *right)
 {
-    if (top->order == BY_SCORE) return left->score != right->score ? left->score > right->score : left->number < right->number;
-    bool lacks_left = left->sort_key.kind <= CELL_NULL, lacks_right = right->sort_key.kind <= CELL_NULL;
+    if (top->order == BY_SCORE) {
+        return left->score != right->score ? left->score > right->score
+                                           : left->number < right->number;
+    }
+    bool lacks_left = left->sort_key.kind <= CELL_NULL,
+         lacks_right = right->sort_key.kind <= CELL_NULL;
     if (lacks_left != lacks_right) return lacks_right;
     int order = cell_compare(&left->sort_key, &right->sort_key);
     if (order == 0) order = left->number < right->number ? -1 : 1;

@@ -4,7 +4,8 @@
 #include "types/collection/form.h"
 
 enum {
-    SEGMENT_LEAF_BYTES = 1900, /* written once; with its key, such a leaf fills half of LMDB's page */
+    SEGMENT_LEAF_BYTES =
+        1900, /* written once; with its key, such a leaf fills half of LMDB's page */
     SCAN_BATCH = 2048, /* entries, after which a scan frees its memory and finds its place again */
 };
 
@@ -37,7 +38,8 @@ static void open_in(struct search *search, struct work *work, const struct tree_
     struct open_tree *open)
 {
     uint8_t key[PART_KEY_SIZE];
-    (void)record_key_bytes(search->store->slot, (struct record_key){header->index, header->table, 0}, key);
+    (void)record_key_bytes(
+        search->store->slot, (struct record_key){header->index, header->table, 0}, key);
     open->search = search;
     open->parts = (struct parts){
         .work = work, .store = records_store(search), .large = true, .last = header->last_page};
@@ -84,7 +86,8 @@ void tree_scan(struct search *search, const struct tree_header *header, struct k
         open_in(search, search->scratch, header, &open);
         (void)tree_seek(&open.tree, 0, backwards ? range.end : range.first);
         for (int i = 0; i < SCAN_BATCH && goes_on; i++) {
-            goes_on = entry_of(&open, (backwards ? tree_previous : tree_next)(&open.tree), &entry) &&
+            goes_on =
+                entry_of(&open, (backwards ? tree_previous : tree_next)(&open.tree), &entry) &&
                 (backwards ? bytes_compare(entry.key, range.first) >= 0
                            : bytes_compare(entry.key, range.end) < 0) &&
                 each(ctx, &entry);
@@ -126,9 +129,11 @@ struct open_tree *open_tree_new(struct search *search, const struct tree_header 
 void open_tree_add(struct open_tree *open, struct bytes key, struct bytes value)
 {
     struct work *work = open->search->work;
-    if (!work_spend(work, STEPS_TO_FIND / 2) || !search_expect(open->search, !tree_seek(&open->tree, 0, key)))
+    if (!work_spend(work, STEPS_TO_FIND / 2) ||
+        !search_expect(open->search, !tree_seek(&open->tree, 0, key)))
         return;
-    struct item item = {.member = work_copy(work, key), .value = work_copy(work, value), .whole = true};
+    struct item item = {
+        .member = work_copy(work, key), .value = work_copy(work, value), .whole = true};
     if (work_error(work) == OK) tree_insert(&open->tree, item);
 }
 

@@ -21,7 +21,8 @@ static void change_entry(struct index *index, struct bytes entry, uint64_t numbe
 }
 
 /* Changes the tree from one sorted list of a document's entries to another. */
-static void change_entries(struct index *index, uint64_t number, struct bytes before, struct bytes after)
+static void change_entries(
+    struct index *index, uint64_t number, struct bytes before, struct bytes after)
 {
     struct search *search = index->search;
     struct bytes old, new;
@@ -45,7 +46,8 @@ static void remove_document(struct index *index, const struct document_record *r
     if (record->length > 0 && record->number >= state->first_fresh)
         record_remove(index->search, index_record(index, TABLE_FRESH, record->number));
     vectors_remove(index, record->number);
-    (void)search_expect(index->search, state->documents > 0 && state->total_length >= record->length);
+    (void)search_expect(
+        index->search, state->documents > 0 && state->total_length >= record->length);
     state->documents--;
     state->total_length -= record->length;
     numbers_give_up(index, record->number);
@@ -77,7 +79,8 @@ static uint64_t add_document(struct index *index, struct bytes key, struct extra
     return record.number;
 }
 
-static void set_entries(struct index *index, struct document_record *record, struct extract *extract)
+static void set_entries(
+    struct index *index, struct document_record *record, struct extract *extract)
 {
     struct bytes entries = extract_entries(index, extract, record->length);
     if (bytes_equal(entries, record->entries)) return;
@@ -96,7 +99,8 @@ static bool renew(struct index *index, struct document_record *record)
     extract.expires_ms[EXPIRY_OF_KEY] = value.expires_ms;
     for (struct bytes rest = record->entries, entry; entry_next(search, &rest, &entry);) {
         uint16_t code = load_u16_be(entry.at);
-        if (code == CODE_EXPIRY + EXPIRY_OF_FIELD && search_expect(search, entry.size == EXPIRY_ENTRY_SIZE))
+        if (code == CODE_EXPIRY + EXPIRY_OF_FIELD &&
+            search_expect(search, entry.size == EXPIRY_ENTRY_SIZE))
             extract.expires_ms[EXPIRY_OF_FIELD] = (int64_t)load_u64_be(entry.at + CODE_SIZE);
         if (code < CODE_EXPIRY && WORK_ROOM(search->scratch, &extract.entries, 1))
             extract.entries.at[extract.entries.count++] = entry;
@@ -145,7 +149,8 @@ static void note_failure(struct index *index, struct bytes key, const struct ext
         append_sized(work, &out, all[i].error);
         append_sized(work, &out, all[i].key);
     }
-    record_put(index->search, index_record(index, TABLE_META, META_FAILURES), byte_array_view(&out), NULL);
+    record_put(
+        index->search, index_record(index, TABLE_META, META_FAILURES), byte_array_view(&out), NULL);
 }
 
 /* ---- a key ---- */
@@ -154,13 +159,16 @@ static void update(struct index *index, struct bytes key, bool only_expiry)
 {
     struct document_record record;
     bool is_known = document_record_find(index, key, &record);
-    if (is_known && only_expiry && !record.is_left_out && !index->state.is_backfilling && renew(index, &record))
+    if (is_known && only_expiry && !record.is_left_out && !index->state.is_backfilling &&
+        renew(index, &record))
         return;
     struct extract extract = extract_document(index, key);
     if (!search_ok(index->search)) return;
     if (extract.bad_field != NULL && !only_expiry) note_failure(index, key, &extract);
-    bool has_record = extract.exists && (!extract.is_left_out || extract.expires_ms[EXPIRY_OF_FIELD] != 0);
-    if (is_known && has_record && record.is_left_out == extract.is_left_out && record.content == extract.content_hash) {
+    bool has_record =
+        extract.exists && (!extract.is_left_out || extract.expires_ms[EXPIRY_OF_FIELD] != 0);
+    if (is_known && has_record && record.is_left_out == extract.is_left_out &&
+        record.content == extract.content_hash) {
         set_entries(index, &record, &extract);
     } else if (is_known || has_record) {
         if (is_known) remove_document(index, &record);

@@ -9,14 +9,17 @@ enum { BYTES_PER_STEP = 512 };
 
 uint32_t block_numbers(const struct field *field)
 {
-    enum { BLOCK_BYTES = PATCH_PAGE_MAX - 128 }; /* so the WAL gets only the new code, and LMDB one page */
+    enum {
+        BLOCK_BYTES = PATCH_PAGE_MAX - 128
+    }; /* so the WAL gets only the new code, and LMDB one page */
     uint32_t count = 64;
     while (count > 1 && count * (1 + code_size(&field->vector)) > BLOCK_BYTES)
         count /= 2;
     return count;
 }
 
-static struct record_key block_key(const struct index *index, const struct field *field, uint64_t number)
+static struct record_key block_key(
+    const struct index *index, const struct field *field, uint64_t number)
 {
     return index_record(index, TABLE_CODES + field->number, number / block_numbers(field));
 }
@@ -30,7 +33,8 @@ struct value block_get(struct index *index, const struct field *field, uint64_t 
     return block;
 }
 
-static void add_codes(struct index *index, const struct field *field, uint64_t number, struct bytes vectors)
+static void add_codes(
+    struct index *index, const struct field *field, uint64_t number, struct bytes vectors)
 {
     struct work *work = index->search->scratch;
     size_t size = code_size(&field->vector), stored_size = vector_stored_size(&field->vector);
@@ -56,7 +60,8 @@ void vectors_add(struct index *index, const struct extract *extract, uint64_t nu
             append_bytes(index->search->scratch, &all, content->bytes);
         if (all.count > 0) append_bytes(index->search->scratch, &all, content->bytes);
         struct bytes vectors = all.count > 0 ? byte_array_view(&all) : content->bytes;
-        record_put(index->search, index_record(index, TABLE_VECTORS + field->number, number), vectors, NULL);
+        record_put(index->search, index_record(index, TABLE_VECTORS + field->number, number),
+            vectors, NULL);
         if (field->vector.has_codes) add_codes(index, field, number, vectors);
     }
 }
@@ -67,7 +72,8 @@ static void remove_codes(struct index *index, const struct field *field, uint64_
     struct byte_array block = {0};
     for (struct bytes rest = old.bytes; rest.size > 0;) {
         struct bytes entry = bytes_take(&rest, 1 + code_size(&field->vector));
-        if (entry.at[0] != number % block_numbers(field)) append_bytes(index->search->scratch, &block, entry);
+        if (entry.at[0] != number % block_numbers(field))
+            append_bytes(index->search->scratch, &block, entry);
     }
     if (block.count == old.bytes.size) return;
     if (block.count > 0) {
@@ -92,8 +98,10 @@ static struct bytes read_vectors(struct index *index, const struct field *field,
 {
     struct search *search = index->search;
     struct value record;
-    bool found = record_read(search, index_record(index, TABLE_VECTORS + field->number, number), &record) &&
-        search_expect(search, record.bytes.size > 0 && record.bytes.size % vector_stored_size(&field->vector) == 0) &&
+    bool found =
+        record_read(search, index_record(index, TABLE_VECTORS + field->number, number), &record) &&
+        search_expect(search,
+            record.bytes.size > 0 && record.bytes.size % vector_stored_size(&field->vector) == 0) &&
         search_spend(search, record.bytes.size / BYTES_PER_STEP);
     return found ? record.bytes : bytes_of("", 0);
 }
@@ -109,17 +117,22 @@ static double least_distance(const struct vector_query *query, struct bytes vect
     return least;
 }
 
-void vectors_distances(struct index *index, const struct vector_query *query, const uint64_t *numbers,
-    size_t count, double *distances_out)
+void vectors_distances(struct index *index, const struct vector_query *query,
+    const uint64_t *numbers, size_t count, double *distances_out)
 {
     enum { PREFETCHED_MAX = 4096 }; /* the processor's own prefetcher follows longer ones */
     struct scratch_mark mark = scratch_mark(index->search);
     struct bytes before = {0};
-    records_prefetch(index->search, index_record(index, TABLE_VECTORS + query->field->number, 0), numbers, count);
+    records_prefetch(index->search, index_record(index, TABLE_VECTORS + query->field->number, 0),
+        numbers, count);
     /* each vector comes from memory while the one before is compared, and the next is looked up */
     for (size_t i = 0; i <= count; i++) {
-        struct bytes vectors = i < count ? read_vectors(index, query->field, numbers[i]) : (struct bytes){0};
-        if (vectors.size > 0) prefetch_bytes(vectors.at, vectors.size < PREFETCHED_MAX ? vectors.size : PREFETCHED_MAX);
+        struct bytes vectors =
+            i < count ? read_vectors(index, query->field, numbers[i]) : (struct bytes){0};
+        if (vectors.size > 0) {
+            prefetch_bytes(
+                vectors.at, vectors.size < PREFETCHED_MAX ? vectors.size : PREFETCHED_MAX);
+        }
         if (i > 0) distances_out[i - 1] = least_distance(query, before);
         before = vectors;
     }

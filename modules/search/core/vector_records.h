@@ -13,8 +13,8 @@ void vectors_remove(struct index *index, uint64_t number);
 bool vectors_distance(
     struct index *index, const struct vector_query *query, uint64_t number, double *distance_out);
 /* The same for a few documents, and faster. NaN: the document has none. */
-void vectors_distances(struct index *index, const struct vector_query *query, const uint64_t *numbers,
-    size_t count, double *distances_out);
+void vectors_distances(struct index *index, const struct vector_query *query,
+    const uint64_t *numbers, size_t count, double *distances_out);
 
 /* Returns how many numbers share a block: a power of two, up to 64. */
 uint32_t block_numbers(const struct field *field);

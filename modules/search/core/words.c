@@ -79,7 +79,8 @@ size_t word_next(struct bytes *text, uint8_t *at)
 static struct bytes convert_all(
     struct work *work, struct bytes text, int32_t (*change)(int32_t point))
 {
-    uint8_t *at = work_spend(work, text.size / 16) ? work_take(work, lower_size_max(text.size)) : NULL;
+    uint8_t *at =
+        work_spend(work, text.size / 16) ? work_take(work, lower_size_max(text.size)) : NULL;
     size_t size = 0;
     if (at == NULL) return bytes_of("", 0);
     while (text.size > 0)
@@ -147,7 +148,8 @@ const char *language_find(struct search *search, struct bytes name)
     for (const char **known = sb_stemmer_list(); *known != NULL; known++) {
         if (bytes_is_word(name, *known)) return *known;
     }
-    if (bytes_is_word(name, "chinese")) (void)search_lacks(search, bytes_of_text("LANGUAGE chinese"));
+    if (bytes_is_word(name, "chinese"))
+        (void)search_lacks(search, bytes_of_text("LANGUAGE chinese"));
     (void)search_refuse(search, "Invalid language: %.*s", SHOWN(name));
     return NULL;
 }
@@ -191,7 +193,8 @@ static uint64_t probe_libraries(void)
         struct bytes word = bytes_of_text(samples[i][1]);
         const uint8_t *stem =
             stemmer != NULL ? sb_stemmer_stem(stemmer, word.at, (int)word.size) : NULL;
-        if (stem != NULL) version = hash64(version, bytes_of(stem, (size_t)sb_stemmer_length(stemmer)));
+        if (stem != NULL)
+            version = hash64(version, bytes_of(stem, (size_t)sb_stemmer_length(stemmer)));
         sb_stemmer_delete(stemmer);
         if (stem == NULL) return 0;
     }
