@@ -1,6 +1,6 @@
 #include "modules/search/core/index.h"
 
-/* A backfill visits the stored keys of each prefix in order. Writes update the index meanwhile as always, so it only has
+/* A backfill visits the stored keys of each prefix in order. Writes update the index meanwhile, so it only has
  * to meet the keys that were written before it began. The walk cannot meet those that are still uncommitted then, so
  * they are indexed at its start. */
 

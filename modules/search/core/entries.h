@@ -24,7 +24,7 @@ static inline uint16_t code_of_values(const struct field *field)
 /* The entry has no value. */
 static inline uint16_t code_of_missing(const struct field *field)
 {
-    return 2 * field->number + 1;
+    return (uint16_t)(2 * field->number + 1);
 }
 
 static inline uint64_t sortable_real(double real)

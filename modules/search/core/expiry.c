@@ -36,8 +36,9 @@ static struct expired find_expired(
     struct work *work = index->search->work;
     struct expired expired = {.index = index, .most = most};
     if (index->state.expiring == 0 || until_ms <= 0) return expired;
-    struct key_range range = {entry_of_number(work, CODE_EXPIRY + kind, 0),
-        entry_of_number(work, CODE_EXPIRY + kind, (uint64_t)until_ms + 1)};
+    uint16_t code = (uint16_t)(CODE_EXPIRY + kind);
+    struct key_range range = {
+        entry_of_number(work, code, 0), entry_of_number(work, code, (uint64_t)until_ms + 1)};
     tree_scan(index->search, &index->state.values, range, false, add_expired, &expired);
     if (expired.numbers != NULL) number_set_finish(expired.numbers);
     return expired;

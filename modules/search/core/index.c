@@ -110,7 +110,7 @@ struct index *index_create(struct search *search, struct catalog *catalog, struc
 {
     struct catalog_entry entry = {.type = schema->type, .name = name};
     /* a cursor must not mistake this index for one from before the catalog was deleted */
-    if (catalog->last_number == 0) catalog->last_number = seed % (UINT32_MAX / 4);
+    if (catalog->last_number == 0) catalog->last_number = (uint32_t)(seed % (UINT32_MAX / 4));
     if (!WORK_ROOM(search->work, &entry.prefixes, schema->prefixes.count) ||
         !WORK_ROOM(search->work, &catalog->indexes, 1))
         return NULL;

@@ -90,7 +90,7 @@ enum expiry_kind { EXPIRY_OF_KEY, EXPIRY_OF_FIELD };
 /* Updates some of the documents whose keys had expired by then. Returns false if there were none. */
 bool index_remove_expired(struct index *index, int64_t until_ms);
 /* Call before a query. Hides the documents that have expired, and updates those with expired fields in an overlay. Sets
- * *latest_ms_out to the latest of these expiries, or 0. False: the second kind are too many, and the query must wait for
+ * *latest_ms_out to the latest of these expiries, or 0. False: the second kind are too many; the query must wait for
  * the removal of their fields. */
 bool index_prepare_query(struct index *index, int64_t *latest_ms_out);
 

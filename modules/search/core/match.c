@@ -6,7 +6,7 @@
 #include "modules/search/core/vector_records.h"
 
 /* Each clause gets a matcher, which is given a window's candidates and keeps those that it matches. The children of an
- * AND run in the order of their estimates, so each sees only what the rarer ones have left. A clause of values is either
+ * AND run in the order of their estimates, so each sees only what rarer ones have left. A clause of values is either
  * scanned from the tree before the first window, or, if few candidates will reach it, tested on their records.
  *
  * All recursion here follows the clauses, whose depth the parser limits. */

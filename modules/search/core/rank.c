@@ -259,7 +259,8 @@ struct ranked_list query_rank(
     struct index *index, const struct query *query, const struct ranking *ranking)
 {
     struct run run = run_of(index, query);
-    struct collector collector = {&run, ranking->sort_by, {index->search, BY_SCORE, ranking->most}};
+    struct collector collector = {&run, ranking->sort_by,
+        {.search = index->search, .order = BY_SCORE, .most = ranking->most}};
     bool is_sorted = ranking->sort_by.at != NULL && ranking->most > 0;
     const struct field *field = is_sorted ? schema_find(&index->schema, ranking->sort_by) : NULL;
     if (query->nearest != NULL && !is_sorted) {
