@@ -405,6 +405,8 @@ static enum batched run_batched(struct context *context, struct batch *batch, bo
     bool has_only_read = call.retry == RETRY_DISK &&
         node_txn_effects(call.node) == call.effects_before &&
         call.host->outbox.size == call.outbox_before && call.host->quotas == NULL;
+    /* a search completes the index that an earlier command of its transaction has defined */
+    if (runs && node_txn_effects(call.node) != call.effects_before) return BATCHED_SPOILS;
     return runs && writes && !has_only_read ? BATCHED_SPOILS : BATCHED_LEFT;
 }
 
