@@ -202,6 +202,9 @@ static void on_found(struct bucket_op *op, const struct answer_failure *failure)
         if (!measure(changing)) bucket_op_fail(op, ANSWER_FAILED, "out of memory");
     } else if (!bucket_has(node, op->bucket, MODE_TOGETHER)) {
         bucket_op_fail(op, ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
+    } else if (!node_knows_level(node) ||
+        (node_level(node) < LEVEL_REGROUP && changing->change.wish == LAYOUT_TOGETHER)) {
+        bucket_op_fail(op, ANSWER_AGAIN, JUST_STARTED_TEXT); /* bucket_place() did not know the version */
     } else if (node_level(node) < LEVEL_REGROUP) {
         bucket_op_fail(
             op, ANSWER_WRONG, "no layout can be set until all nodes run the new version");
@@ -226,7 +229,8 @@ static struct bucket_op *begin_change(
 struct bucket_op *bucket_place(struct op_client *client, struct bytes name, enum layout_wish wish,
     uint16_t slot, bucket_callback *done)
 {
-    if (wish == LAYOUT_TOGETHER && node_level(client->host->node) < LEVEL_REGROUP)
+    const struct node *node = client->host->node;
+    if (wish == LAYOUT_TOGETHER && node_knows_level(node) && node_level(node) < LEVEL_REGROUP)
         return bucket_put_together(client, name, done);
     struct change change = slot == SLOT_SPREAD
         ? (struct change){.step = STEP_WISH, .wish = wish}
