@@ -4,6 +4,7 @@
 #include "base/progress.h"
 #include "base/units.h"
 #include "storage/engine_internal.h"
+#include "storage/index_id.h"
 
 /* Two layers in memory over the bottom store. `active` takes what is applied; when it is big enough it
  * becomes `sealed`, which the checkpoint brings into the store while a new active fills. There is at
@@ -272,6 +273,10 @@ static bool lacks_room(struct engine *engine, size_t size)
 
 static bool active_is_due(struct engine *engine)
 {
+    /* Indexing rewrites the same pages many times, which fills neither memtable nor WAL. A start replays about so many
+     * effects in a second. */
+    enum { INDEX_EFFECTS_MAX = 1 << 20 };
+    if (engine->active.index_effects >= INDEX_EFFECTS_MAX) return true;
     if (engine->seal_wanted || log_is_due(engine)) return true;
     if (!engine->active.used) return false;
     if (layer_bytes(&engine->active) >= engine->seal_bytes) return true;
@@ -666,6 +671,7 @@ static enum err apply_effect(struct engine *engine, const struct effect *effect,
         uncache(engine, effect, index);
     orphans_note_effect(&engine->orphans, effect, engine->seals + 1);
     if (effect->key.size + 2 > KV_KEY_HEAD) engine->active.long_bytes += effect->key.size;
+    engine->active.index_effects += is_of_index(effect->bucket, effect->key);
     if (engine->image != NULL) image_on_effect(engine->image, effect, index);
     return OK;
 }

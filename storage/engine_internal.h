@@ -22,6 +22,7 @@ struct layer {
     struct memtable *memtable; /* NULL: no such layer */
     struct expiry_heap expiry;
     size_t long_bytes; /* of the long keys of all effects that were applied to it */
+    uint64_t index_effects; /* on the records of search indexes */
     bool used; /* something was applied to it */
     lsn_t last; /* of a sealed one: what the checkpoint reaches */
     uint64_t first_ns; /* when the first record came */

@@ -6,6 +6,7 @@
 #include "base/progress.h"
 #include "storage/engine_internal.h"
 #include "storage/engine_meta.h"
+#include "storage/index_id.h"
 #include "storage/kv_check.h"
 
 /* Opening and closing: what the store says of itself, the replay of the log over it, and the last checkpoint. */
@@ -227,8 +228,10 @@ static bool warm_range(struct engine *engine, uint16_t range, uint64_t until_ns)
             (row_cache_is_full(&engine->cache) || engine_now_ns(engine) >= until_ns))
             break;
         uint32_t hash = key_index_hash(engine->config.io->seed, range, key);
-        /* a skimmed value has no bytes */
-        if (value.bytes.size > 0) row_cache_put(&engine->cache, hash, range, key, &value);
+        /* A skimmed value has no bytes. An index has several records for each key, and queries read few of them. */
+        bool is_wanted = value.bytes.size > 0 &&
+            !is_of_index(load_u16_be(key.at), bytes_skip(key, sizeof(uint16_t)));
+        if (is_wanted) row_cache_put(&engine->cache, hash, range, key, &value);
         err = ops->cursor_next(cursor, &key, &value);
     }
     ops->cursor_close(cursor);

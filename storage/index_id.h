@@ -1,6 +1,7 @@
 #ifndef STORAGE_INDEX_ID_H
 #define STORAGE_INDEX_ID_H
 
+#include "base/stored.h"
 #include "storage/effect.h"
 
 /* The records of a bucket's search indexes are stored among the pages of its collections, under ids that no collection
@@ -23,6 +24,12 @@ static inline struct bytes index_id_prefix(uint16_t slot, uint8_t at[INDEX_ID_PR
 static inline bool is_index_record(struct bytes key)
 {
     return key.size >= VALUE_ID_SIZE && load_u64_be(key.at) << 16 == UINT64_MAX << 16;
+}
+
+/* The same for a key of any bucket. */
+static inline bool is_of_index(uint16_t bucket, struct bytes key)
+{
+    return is_index_record(key) && stored_decode(bucket).kind == NODE_PART_BUCKETS;
 }
 
 /* The records of a bucket as a whole have the index 0 and the table 0. */

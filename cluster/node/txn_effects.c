@@ -183,8 +183,7 @@ uint8_t *node_put_as(
     }
     if (is_new && value_type_row(value->flags)->level > level && bucket < NODE_BUCKETS_MAX)
         level = value_type_row(value->flags)->level;
-    if (bucket >= NODE_BUCKETS_MAX && is_index_record(key) &&
-        stored_decode(bucket).kind == NODE_PART_BUCKETS) {
+    if (is_of_index(bucket, key)) {
         is_new = true;
         level = LEVEL_SEARCH;
     }
