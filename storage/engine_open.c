@@ -229,9 +229,8 @@ static bool warm_range(struct engine *engine, uint16_t range, uint64_t until_ns)
             break;
         uint32_t hash = key_index_hash(engine->config.io->seed, range, key);
         /* A skimmed value has no bytes. An index has several records for each key, and queries read few of them. */
-        bool is_wanted = value.bytes.size > 0 &&
-            !is_of_index(load_u16_be(key.at), bytes_skip(key, sizeof(uint16_t)));
-        if (is_wanted) row_cache_put(&engine->cache, hash, range, key, &value);
+        if (value.bytes.size > 0 && !is_stored_key_of_index(key))
+            row_cache_put(&engine->cache, hash, range, key, &value);
         err = ops->cursor_next(cursor, &key, &value);
     }
     ops->cursor_close(cursor);

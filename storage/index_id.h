@@ -32,6 +32,12 @@ static inline bool is_of_index(uint16_t bucket, struct bytes key)
     return is_index_record(key) && stored_decode(bucket).kind == NODE_PART_BUCKETS;
 }
 
+static inline bool is_stored_key_of_index(struct bytes key)
+{
+    return key.size > sizeof(uint16_t) &&
+        is_of_index(load_u16_be(key.at), bytes_skip(key, sizeof(uint16_t)));
+}
+
 /* The records of a bucket as a whole have the index 0 and the table 0. */
 enum { META_CATALOG = 1, META_STALE, META_CURSORS };
 enum { INDEX_RECORD_KEY_SIZE = VALUE_ID_SIZE + sizeof(uint64_t) };

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "storage/compression.h"
+#include "storage/index_id.h"
 
 enum {
     BATCH_BYTES = 8 << 20, /* of compressed values; two batches are in memory */
@@ -140,7 +141,8 @@ static enum err pack_values(
         has_entries(self, cursor) && memtable_cursor_get(cursor, &entry)) {
         struct prepared_entry *prepared = &batch->entries.at[done++];
         if (!value_lacks_bytes(&entry.value)) {
-            prepared->is_packed = prepared->is_compressed =
+            /* the records of an index are dense already, and a query reads many */
+            prepared->is_packed = prepared->is_compressed = !is_stored_key_of_index(entry.key) &&
                 compression_pack(compression, entry.range, &entry.value, &batch->packed)
                     .is_compressed;
         } else if (prepared->takes_run) {

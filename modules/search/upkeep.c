@@ -13,7 +13,7 @@
  * is stored, so the next leader goes on from there. What is kept here only says when to look at a bucket. */
 
 enum {
-    FRESH_MIN = 256, /* documents that become a segment */
+    FRESH_MIN = 512, /* documents that become a segment */
     SLICES_MAX = 8, /* of one turn, while writes are ahead of the flushes */
     SLICE_BYTES = 256 << 10,
     IDLE_MS = 500, /* without writes */

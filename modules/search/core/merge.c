@@ -8,8 +8,8 @@
 
 enum {
     SOURCES_MAX = 16,
-    SOURCES_MIN = 8, /* while writes come */
-    FLUSH_SLICES = 8, /* a larger flush stems and sorts fewer words for each document */
+    SOURCES_MIN = 14, /* while writes come */
+    FLUSH_SLICES = 12, /* a larger flush stems and sorts fewer words for each document */
     MERGING_PER_FLUSH = 2,
 };
 
@@ -40,7 +40,7 @@ static uint64_t find_run(const struct segments *segments, size_t last, bool is_i
         count++;
         sum += segment->documents;
         if (segment->documents > largest) largest = segment->documents;
-        if (is_idle ? count >= 2 && 5 * largest <= 4 * sum
+        if (is_idle ? count >= 2 && 3 * largest <= 2 * sum
                     : count >= SOURCES_MIN && 4 * largest <= sum)
             first = segment->first;
     }
