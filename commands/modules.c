@@ -37,8 +37,7 @@ static struct module *const in_turn_order[] = {&users_module, &quota_module, &ti
     &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module, &chore_module,
     &build_module, &restore_module, &log_fetch_module, &together_module, &quota_request_module,
     &layout_module, &auto_gather_module, &databases_module, &reclaim_module, &coordinator_module,
-    &mover_module, &regroup_range_module, &leaf_hints_module, &migration_module,
-    &search_module};
+    &mover_module, &regroup_range_module, &leaf_hints_module, &migration_module, &search_module};
 
 /* The modules that have a close(). A module closes before those that it uses. */
 static const struct module *const in_closing_order[] = {&quota_module, &pubsub_module,

@@ -116,7 +116,7 @@ static const struct option_spec flags[] = {
         "slow, expiry, ranges, keyspace, backup, continuous, restore, own, jobs, scripts, quorum, "
         "voters, doubt, gossip, buckets, guests, watch, planned, failover, resend, blocking, "
         "collections, transactions, regroup, order, growth, replicas, quorum-replicas, large, "
-        "busy, streams, documents, pubsub, messages, messages-resend, messages-planned, eviction, users or "
+        "busy, streams, documents, search, pubsub, messages, messages-resend, messages-planned, eviction, users or "
         "mending; with one node calm, crash, cache, "
         "torn, eio, full, store, rot, clock or mixed; drawn from the seed if absent (those up to "
         "all). Others have sizes of their own: placement (where replicas go while a cluster grows "

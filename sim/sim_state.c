@@ -117,3 +117,33 @@ void machine_save_table(struct machine *machine)
     buffer_reset(&machine->table_copy, 0);
     ASSERT(buffer_append(&machine->table_copy, copy.at, copy.size) == OK);
 }
+
+struct machine *monitor_machine_of(struct sim_cluster *cluster, uint16_t number)
+{
+    for (unsigned i = 0; i < cluster->machine_count; i++) {
+        if (cluster->machines[i].number == number && number != 0) return &cluster->machines[i];
+    }
+    return NULL;
+}
+
+bool monitor_quiet(struct sim_cluster *cluster, char *why, size_t why_size)
+{
+    for (uint16_t group = 0; group <= cluster->ranges; group++) {
+        struct node_range range;
+        snprintf(why, why_size, "range %u has no leader", group);
+        if (cluster_leader(cluster, group, &range) == NULL) return false;
+        for (uint32_t i = 0; i < range.replica_count; i++) {
+            uint16_t number = range.replicas[i].number;
+            const struct machine *machine = monitor_machine_of(cluster, number);
+            struct node_range own = {0};
+            bool has = machine != NULL && machine->node != NULL && node_has(machine->node, group);
+            if (has) node_range_status(machine->node, group, &own);
+            snprintf(why, why_size, "range %u: %u %s %llu of %llu", group, number,
+                has ? "applied" : "has no data,", (unsigned long long)own.applied,
+                (unsigned long long)range.committed);
+            if (!has || own.applied != range.committed || range.applied != range.committed)
+                return false;
+        }
+    }
+    return true;
+}

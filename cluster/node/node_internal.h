@@ -197,7 +197,7 @@ struct node_txn {
     bool deletes_own_page; /* or its own GC task */
 };
 
-/* txn_marks.c: which buckets have a catalog of search indexes */
+/* txn_effects.c: which buckets have a catalog of search indexes */
 struct node_indexed {
     uint64_t catalog_writes;
     uint64_t epoch; /* the node_catalog_epoch() in which the sets are valid */
@@ -476,6 +476,20 @@ static inline const struct named_bucket *bucket_known(const struct node *node, u
     if (id < NODE_BUCKETS_NUMBERED) return &node->buckets.numbered[id];
     uint32_t index = (uint32_t)id - NODE_BUCKETS_NUMBERED;
     return index < node->buckets.count ? &node->buckets.named[index] : NULL;
+}
+
+/* NULL: its keys are spread, or it is hidden. */
+static inline const struct bucket_settings *together_of(const struct node *node, uint16_t bucket)
+{
+    const struct named_bucket *known = bucket_known(node, bucket);
+    return known != NULL && known->settings.together ? &known->settings : NULL;
+}
+
+/* As node_bucket_range(). */
+static inline uint16_t gathered_range(const struct node *node, uint16_t bucket)
+{
+    const struct bucket_settings *settings = together_of(node, bucket);
+    return settings != NULL ? map_slot_range(settings->slot, node->config.ranges) : 0;
 }
 
 /* Returns the layout that applies to the records of a visible or hidden bucket in a range; NULL: none does. */

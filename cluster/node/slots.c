@@ -5,13 +5,6 @@
 /* Where keys are: by their hash, or by the slot of a bucket that is together; and whether a range may go by what this
  * node knows of that. together.c has how a bucket becomes so. */
 
-/* NULL: its keys are spread, or it is hidden. */
-static const struct bucket_settings *together_of(const struct node *node, uint16_t bucket)
-{
-    const struct named_bucket *known = bucket_known(node, bucket);
-    return known != NULL && known->settings.together ? &known->settings : NULL;
-}
-
 uint16_t node_slot_of(const struct node *node, uint16_t bucket, struct bytes key)
 {
     const struct bucket_settings *settings = together_of(node, bucket);
@@ -27,8 +20,7 @@ uint16_t node_range_of(const struct node *node, uint16_t bucket, struct bytes ke
 
 uint16_t node_bucket_range(const struct node *node, uint16_t bucket)
 {
-    const struct bucket_settings *settings = together_of(node, bucket);
-    return settings != NULL ? map_slot_range(settings->slot, node->config.ranges) : 0;
+    return gathered_range(node, bucket);
 }
 
 bool node_range_is_used(const struct node *node, uint16_t range)

@@ -217,10 +217,29 @@ static ticket_t tell_end(struct node *node, bool committed, ticket_t ticket)
     return ticket;
 }
 
+/* False: the transaction must be aborted. */
+static bool settle_marks(struct node *node)
+{
+    node_txn_allow_large(node);
+    struct node_savepoint before = node_txn_savepoint(node);
+    if (node->config.marked != NULL && node->config.marked(node->config.ctx)) {
+        ASSERT(!node_txn_has_marks(node));
+        return true;
+    }
+    node_txn_rollback(node, &before);
+    struct bucket_set flagged = {0};
+    for (; node_txn_has_marks(node); node_txn_take_mark(node)) {
+        uint16_t bucket = node_txn_first_mark(node).bucket;
+        if (!bucket_set_has(&flagged, bucket) && !node_txn_flag_stale(node, bucket)) return false;
+        bucket_set_add(&flagged, bucket);
+    }
+    return true;
+}
+
 ticket_t node_txn_commit(struct node *node)
 {
     ASSERT(node->host.drafting && node->txn.overdraft == 0);
-    if (node_txn_has_marks(node) && !txn_settle_marks(node)) {
+    if (node_txn_has_marks(node) && !settle_marks(node)) {
         node_txn_abort(node);
         return 0;
     }

@@ -1,10 +1,62 @@
 #include "cluster/node/chore.h"
+#include "cluster/node/marks.h"
 #include "cluster/node/prefetch.h"
 #include "cluster/node/txn_internal.h"
 #include "cluster/node/use_record.h"
 #include "storage/index_id.h"
 
 /* Puts, deletes and clears, with the effects on hidden records that each of them implies. */
+
+/* ---- search indexes ---- */
+
+/* Every write asks, so the answer is cached. A catalog that cannot be read counts as present. */
+static bool has_catalog(struct node *node, uint16_t range, uint16_t bucket)
+{
+    struct node_indexed *indexed = &node->indexed;
+    if (indexed->epoch != node_catalog_epoch(node)) {
+        *indexed = (struct node_indexed){
+            .catalog_writes = indexed->catalog_writes, .epoch = node_catalog_epoch(node)};
+    }
+    if (bucket_set_has(&indexed->known, bucket)) return bucket_set_has(&indexed->buckets, bucket);
+    uint16_t own = gathered_range(node, bucket), parts = NODE_PART_BUCKETS + bucket;
+    if (own == 0 && bucket_known(node, bucket) != NULL) bucket_set_add(&indexed->known, bucket);
+    if (own != range || own == 0) return false;
+    uint8_t at[INDEX_RECORD_KEY_SIZE];
+    struct bytes key = index_meta_key(together_of(node, bucket)->slot, META_CATALOG, at);
+    struct value catalog;
+    enum err err = node_get_header(node, NODE_PENDING, range, parts, key, &catalog);
+    if ((err == OK || err == ERR_NOT_FOUND) && !read_is_changing(node, range, parts, key)) {
+        bucket_set_add(&indexed->known, bucket);
+        if (err == OK) bucket_set_add(&indexed->buckets, bucket);
+    }
+    return err != ERR_NOT_FOUND;
+}
+
+static bool tell_indexes(struct node *node, const struct effect *effect)
+{
+    if (effect->bucket >= NODE_BUCKETS_MAX) {
+        if (is_of_index(effect->bucket, effect->key) && is_catalog_or_stale_flag(effect->key)) {
+            node->indexed.catalog_writes++;
+            node->txn.has_written_catalog = true;
+        }
+        return true;
+    }
+    if (!has_catalog(node, effect->range, effect->bucket)) return true;
+    if (effect->kind != EFFECT_CLEAR_BUCKET) return txn_mark(node, effect);
+    node->indexed.catalog_writes++; /* the catalog goes with the keys */
+    return true;
+}
+
+bool node_txn_flag_stale(struct node *node, uint16_t bucket)
+{
+    uint8_t at[INDEX_RECORD_KEY_SIZE];
+    uint16_t range = gathered_range(node, bucket);
+    ASSERT(range != 0);
+    struct bytes key = index_meta_key(together_of(node, bucket)->slot, META_STALE, at);
+    return txn_put_u32(node, range, NODE_PART_BUCKETS + bucket, key, 1);
+}
+
+/* ---- any effect ---- */
 
 uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size)
 {
@@ -14,7 +66,7 @@ uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_s
     if (effect->bucket >= NODE_BUCKETS_NUMBERED &&
         !numbers_enter(node, effect->range, effect->bucket))
         return NULL;
-    if (!together_admits(node, effect) || !txn_mark(node, effect)) return NULL;
+    if (!together_admits(node, effect) || !tell_indexes(node, effect)) return NULL;
     /* the pages of newer types are swept like those of a hash, and older releases restore only that chore */
     if ((effect->flags & VALUE_LARGE) != 0 &&
         (effect->flags == PAGED_STRING || value_type_row(effect->flags)->module != NULL) &&

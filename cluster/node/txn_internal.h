@@ -34,10 +34,8 @@ void txn_drop_effects(struct node *node, const struct node_savepoint *savepoint)
 uint8_t *txn_add_effect(struct node *node, struct effect *effect, size_t value_size);
 
 /* txn_marks.c */
-/* Call for each effect. False: no memory. */
+/* Marks the key of an effect. False: no memory. */
 bool txn_mark(struct node *node, const struct effect *effect);
-/* Call before the commit, if marks are left. False: the transaction must be aborted. */
-bool txn_settle_marks(struct node *node);
 
 /* txn_patch.c */
 /* Gives the pending view the put that a renewal stands for: it has a size, but the committed state has its bytes. */

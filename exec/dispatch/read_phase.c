@@ -145,7 +145,7 @@ static bool may_run_in_phase(const struct call *call)
 {
     const struct command *command = call->command;
     return command_reads_keys(command) && command->hooks == NULL && command->kind != KIND_SCAN &&
-        !command_has(command, COMMAND_VERSIONED) && 
+        !command_has(command, COMMAND_VERSIONED) &&
         (!command_needs_user(command) || command->kind == KIND_INDEX) &&
         call->argc <= ARGUMENTS_MAX && !command_may_block(command, call->argc, call->argv) &&
         command_keys_fit(command, call->argc, call->argv, KEY_SIZE_MAX) &&

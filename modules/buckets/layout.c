@@ -204,7 +204,8 @@ static void on_found(struct bucket_op *op, const struct answer_failure *failure)
         bucket_op_fail(op, ANSWER_WRONG, TOGETHER_NEEDS_LEADER);
     } else if (!node_knows_level(node) ||
         (node_level(node) < LEVEL_REGROUP && changing->change.wish == LAYOUT_TOGETHER)) {
-        bucket_op_fail(op, ANSWER_AGAIN, JUST_STARTED_TEXT); /* bucket_place() did not know the version */
+        bucket_op_fail(
+            op, ANSWER_AGAIN, JUST_STARTED_TEXT); /* bucket_place() did not know the version */
     } else if (node_level(node) < LEVEL_REGROUP) {
         bucket_op_fail(
             op, ANSWER_WRONG, "no layout can be set until all nodes run the new version");

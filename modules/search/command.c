@@ -318,7 +318,7 @@ const struct command commands_search[] = {
         "count] " QUERY_OPTIONS,
         "8.0.0", "O(N) for N matches", "Find documents", .kind = KIND_INDEX},
     {"ft.aggregate", -3, READS, run_aggregate,
-        "index query [step...] [WITHCURSOR [COUNT count] [MAXIDLE milliseconds]] " QUERY_OPTIONS,
+        "index query [step]... [WITHCURSOR [COUNT count] [MAXIDLE milliseconds]] " QUERY_OPTIONS,
         "8.0.0", "O(N) for N matches", "Find documents, and group, compute and sort their fields",
         .kind = KIND_INDEX, .writes_with = "withcursor"},
     {CONTAINER_ROW("ft.cursor", "8.0.0", "Read the rows of FT.AGGREGATE in batches")},

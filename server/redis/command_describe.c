@@ -450,7 +450,7 @@ static bool is_of_module(const struct command *command, struct bytes name)
         if (row->module != NULL && bytes_is_word(name, row->module))
             return strcmp(command->group, row->stem) == 0;
     }
-    return false;
+    return bytes_is_word(name, "search") && strcmp(command->group, "search") == 0;
 }
 
 static void run_command_list(struct call *call)

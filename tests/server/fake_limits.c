@@ -7,6 +7,7 @@
 #include "cluster/node/prefetch.h"
 #include "cluster/node/read.h"
 #include "cluster/node/read_index.h"
+#include "cluster/node/regroup.h"
 #include "cluster/node/txn.h"
 #include "cluster/node/whole_values.h"
 
@@ -344,4 +345,15 @@ uint64_t node_catalog_epoch(const struct node *node)
 {
     (void)node;
     return 0;
+}
+
+bool node_replace_spreads(const struct node *node, uint16_t bucket, uint16_t source)
+{
+    (void)node, (void)bucket, (void)source;
+    return false;
+}
+
+void node_keep_alive(struct node *node)
+{
+    (void)node;
 }

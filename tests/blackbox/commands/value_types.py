@@ -114,6 +114,7 @@ def test_every_type_has_a_sample() -> None:
     check({name for _, _, name, _ in rows} == set(SAMPLES), rows)
     with Node(args=ARGS) as node:
         client, modules = filled(node), [module.encode() for kind, _, _, module in rows if kind == "MODULE"]
+        modules.append(b"search")  # it has no type
         stored = {entry.key.decode(): entry.flags for entry in read_backup(back_up(node))[1] if entry.key.decode("latin-1") in KEYS}
         flags = {f"{name}:{size}": int(number) | LARGE * (size == "large") for _, number, name, _ in rows for size in WORDS}
         check(stored == flags, stored)
