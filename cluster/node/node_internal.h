@@ -3,6 +3,7 @@
 
 #include "base/tentative_read.h"
 #include "cluster/map/members.h"
+#include "cluster/map/map.h"
 #include "cluster/map/place.h"
 #include "cluster/node/bucket.h"
 #include "cluster/node/keepalive.h"
