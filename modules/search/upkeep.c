@@ -224,6 +224,19 @@ static bool run_next_job(struct slice *slice)
 
 /* ---- slices ---- */
 
+static bool has_records(struct node *node, uint16_t range, uint16_t bucket)
+{
+    uint8_t at[INDEX_RECORD_KEY_SIZE];
+    struct value value;
+    for (uint64_t number = META_CATALOG; number <= META_CURSORS; number++) {
+        struct bytes key = index_meta_key(node_bucket_settings(node, bucket)->slot, number, at);
+        if (node_get_in(node, NODE_PENDING, range, NODE_PART_BUCKETS + bucket, key, &value) !=
+            ERR_NOT_FOUND)
+            return true;
+    }
+    return false;
+}
+
 /* Returns the milliseconds until the bucket can have a slice. */
 static uint64_t obstacle_ms(struct op_host *host, uint16_t bucket)
 {
@@ -233,6 +246,7 @@ static uint64_t obstacle_ms(struct op_host *host, uint16_t bucket)
     if (!node_serves(node, range) || node_bucket_access(node, bucket) != NODE_ACCESS_OPEN ||
         exec_hooks.is_filling(host, range, bucket))
         return POLL_MS;
+    if (!has_records(node, range, bucket)) return never; /* an admission reserves disk space */
     return node_admit_removal(node, SLICE_BYTES) != OK || node_is_congested(node, range) ||
             node_holds_writes(node, range)
         ? BUSY_MS
