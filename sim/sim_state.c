@@ -128,7 +128,8 @@ struct machine *monitor_machine_of(struct sim_cluster *cluster, uint16_t number)
 
 bool monitor_quiet(struct sim_cluster *cluster, char *why, size_t why_size)
 {
-    for (uint16_t group = 0; group <= cluster->ranges; group++) {
+    for (uint32_t id = 0; id <= cluster->ranges; id++) {
+        uint16_t group = (uint16_t)id;
         struct node_range range;
         snprintf(why, why_size, "range %u has no leader", group);
         if (cluster_leader(cluster, group, &range) == NULL) return false;

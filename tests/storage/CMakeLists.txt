@@ -21,6 +21,6 @@ unit_test(test_row_cache SOURCES test_row_cache.c harness.c USES storage_archive
 unit_test(test_parts SOURCES test_parts.c harness.c USES storage_archive SUITES parts)
 unit_test(test_checkpoint_speed SOURCES test_checkpoint_speed.c harness.c USES storage_archive SUITES checkpoint_speed)
 unit_test(test_checkpoint_room USES storage SUITES checkpoint_room)
-unit_test(test_full_disk SOURCES test_full_disk.c harness.c USES storage_archive SUITES full_disk LABELS search)
+unit_test(test_full_disk SOURCES test_full_disk.c harness.c USES storage_archive SUITES full_disk LABELS search long)
 unit_test(test_large_store SOURCES test_large_store.c harness.c USES storage_archive SUITES large_store LABELS search)
 unit_test(test_runs SOURCES test_runs.c harness.c USES storage_archive SUITES runs LABELS search)

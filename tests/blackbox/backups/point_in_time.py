@@ -120,6 +120,7 @@ def test_each_time_has_its_state() -> None:
     must("restore", "--in", place, "--key-file", key, "--dry-run", "--at", "2020-01-01T00:00:00Z", code=1, says="the oldest state")
 
 
+@labels("long")
 def test_the_simulator_restores_under_faults() -> None:
     said = must("sim", "--scenario", "continuous", "--ticks", 2000, "--seed", 1, "--runs", 2, "--coverage").out
     check(int(re.findall(r"restores to a point of the log +(\d+)", said)[0]) >= 50, said)

@@ -150,6 +150,7 @@ def test_waiters_on_the_previous_release_keep_their_order() -> None:
         waiters_keep_their_order(cluster)
 
 
+@labels("long")
 def test_the_waiters_of_a_busy_follower_keep_their_place_unless_they_leave() -> None:
     with Cluster(args=KEEP_LEADER) as cluster:
         leader, near, _ = roles(cluster)

@@ -109,6 +109,7 @@ def large_values_through_a_follower(size):
             eventually(lambda: metric(leader, "collection_parts") == 0, what="the removal of all pages")
 
 
+@labels("long")
 def test_large_values_go_through_a_follower():
     large_values_through_a_follower(42 * MB)
 

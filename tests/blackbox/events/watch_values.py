@@ -204,6 +204,7 @@ def check_two_appends(node, client, position):
     check(sorted((event["key"], value_of(event)) for event in events if event["event"] == "put") == wanted)
 
 
+@labels("long")
 def test_a_feed_gets_values_in_each_new_layout():
     with Node() as node, node.client() as client:
         for layout in ("SPREAD", "TOGETHER"):

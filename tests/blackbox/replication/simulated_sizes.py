@@ -5,7 +5,7 @@ import os
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import check, main, run  # noqa: E402
+from lib import check, labels, main, run  # noqa: E402
 
 
 def simulate(scenario, runs):
@@ -22,6 +22,7 @@ def test_steady_large_transactions_do_not_stop_timeouts():
     check(result.code == 0, result)
 
 
+@labels("long")
 def test_busy():
     simulate("busy", 3)
 

@@ -1,1 +1,1 @@
-unit_test(test_pubsub USES modules_pubsub_core SUITES pubsub)
+unit_test(test_pubsub USES modules_pubsub_core SUITES pubsub LABELS search)
