@@ -23,7 +23,7 @@ from typing import Callable, NamedTuple
 
 from tidy import listed
 
-LINTED = "9bee5e34a85a8f126af6839d3db1581d7b4d3848"  # a commit whose files have all passed; move it forward with each release
+LINTED = "512f97fd52254b88685baac49576d7f268901044"  # a commit whose files have all passed; move it forward with each release
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 NPM_FOLDER = os.path.join(SOURCE, "build", "linters")
