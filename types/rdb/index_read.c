@@ -176,8 +176,21 @@ static void take_list(struct definition *self, const char *option)
         add(&self->options, take_name(self));
 }
 
-/* Returns the number of the language. */
-static uint64_t take_rule(struct definition *self)
+/* False: its number is unknown. */
+static bool take_language(struct definition *self)
+{
+    static const char *const by_number[] = {"english", "arabic", "basque", "catalan", "chinese",
+        "danish", "dutch", "finnish", "french", "german", "greek", "hindi", "hungarian", "italian",
+        "indonesian", "irish", "lithuanian", "nepali", "norwegian", "portuguese", "romanian",
+        "russian", "spanish", "swedish", "tamil", "turkish", "armenian", "serbian", "yiddish"};
+    uint64_t number = take_number(self);
+    if (number >= sizeof by_number / sizeof *by_number) return false;
+    if (number != 0) add_all(&self->options, "LANGUAGE %s", by_number[number]);
+    return true;
+}
+
+/* Returns as take_language(). */
+static bool take_rule(struct definition *self)
 {
     static const char *const optional[] = {
         "FILTER", "LANGUAGE_FIELD", "SCORE_FIELD", "PAYLOAD_FIELD"};
@@ -190,9 +203,9 @@ static uint64_t take_rule(struct definition *self)
         add(&self->options, take_name(self));
     }
     take_factor(self, &self->options, "SCORE");
-    uint64_t language = take_number(self);
+    bool knows_language = take_language(self);
     if (self->version > VERSION_HAS_CAPACITY) (void)take_number(self);
-    return language;
+    return knows_language;
 }
 
 const char *module_read_index(struct reader *reader, struct work *work, uint16_t version,
@@ -203,7 +216,7 @@ const char *module_read_index(struct reader *reader, struct work *work, uint16_t
     uint64_t flags = take_number(&self);
     for (uint64_t left = take_number(&self); left > 0 && reader->err == OK; left--)
         take_field(&self);
-    uint64_t language = take_rule(&self);
+    bool knows_language = take_rule(&self);
     if ((flags & HAS_STOP_WORDS) != 0) take_list(&self, "STOPWORDS");
     bool has_synonyms = reader->err == OK && (flags & HAS_SYNONYMS) != 0;
     if (has_synonyms) reader_fail(reader, ERR_UNSUPPORTED);
@@ -220,6 +233,7 @@ const char *module_read_index(struct reader *reader, struct work *work, uint16_t
         codec_put_text(definition_out, take_name(&self));
     if (has_synonyms) return "Duramen does not support synonyms";
     if (reader->err != OK) return "Duramen cannot read its definition";
-    return language == 0 ? NULL
-                         : "Duramen cannot read which LANGUAGE it has, so create it with FT.CREATE";
+    return knows_language
+        ? NULL
+        : "Duramen cannot read which LANGUAGE it has, so create it with FT.CREATE";
 }

@@ -204,20 +204,20 @@ def test_the_definition_in_a_file_of_redis() -> None:
 def test_later_versions_and_what_does_not_fit() -> None:
     fitting = index("json", ("a", 1, "$.a", TEXT, 2 | 64 | 256 | 512, NONE, 0, 0.5), ("g", 1, "$.g", TAG, 1 | 32 | 4, 0, 2, b"\0"),
                     ("v", 1, "$.v", VECTOR, 0, NONE, 8, 2, 1, 0, 3, 4, 1, 0, 8, 100, 20, 0.01), on="JSON", optional=(1, "@a!='x'", 0, 0, 0),
-                    score=0.5, flags=8, lists=(0,), aliases=("one", "two"))
+                    score=0.5, language=9, flags=8, lists=(0,), aliases=("one", "two"))
     unfitting = {
         "GEOSHAPE": index("bad", ("s", 0, GEOSHAPE, 0, NONE, 1), aliases=("unused",)),
         "PHONETIC": index("bad", ("t", 0, TEXT, 8, NONE, 0, 1.0)),
         "SVS-VAMANA": index("bad", ("v", 0, VECTOR, 0, NONE, 8, 2, 3, 0, 0, 2, 0, 0, 1.2, 32)),
         "TEMPORARY": index("bad", WORDS, timeout=5000),
-        "SCORE_FIELD": index("bad", WORDS, optional=(0, 0, 1, "s", 0)), "LANGUAGE": index("bad", WORDS, language=7)}
+        "SCORE_FIELD": index("bad", WORDS, optional=(0, 0, 1, "s", 0)), "LANGUAGE": index("bad", WORDS, language=99)}
     with Node(args=SMALL) as node:
         client = node.client()
         for version in range(24, 28):
             duramen(node, "import", written(dump(record(fitting, version=version))))
             check(exported_commands(node)[1:] == [
-                "FT.CREATE json ON JSON PREFIX 1 d: FILTER @a!='x' SCORE 0.5 STOPWORDS 0 SCHEMA $.a AS a TEXT WEIGHT 0.5 NOSTEM "
-                "WITHSUFFIXTRIE INDEXEMPTY INDEXMISSING $.g AS g TAG SORTABLE UNF NOINDEX "
+                "FT.CREATE json ON JSON PREFIX 1 d: FILTER @a!='x' SCORE 0.5 LANGUAGE german STOPWORDS 0 SCHEMA $.a AS a TEXT WEIGHT 0.5 "
+                "NOSTEM WITHSUFFIXTRIE INDEXEMPTY INDEXMISSING $.g AS g TAG SORTABLE UNF NOINDEX "
                 "$.v AS v VECTOR HNSW 12 TYPE FLOAT16 DIM 4 DISTANCE_METRIC IP M 8 EF_CONSTRUCTION 100 EF_RUNTIME 20",
                 "FT.ALIASADD one json", "FT.ALIASADD two json"], exported_commands(node))
             client.must("FLUSHALL")
