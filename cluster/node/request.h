@@ -34,6 +34,7 @@ struct node_reruns {
     uint16_t count_bucket;
     /* The RPC has begun to fetch a leaderless bucket's records from the other replicas. */
     bool has_fetched;
+    uint64_t index_awaited_ns; /* when a search first waited for its index; 0: it has not */
     bool needs_leader; /* the command has given up on a follower */
 };
 

@@ -142,6 +142,13 @@ bool call_delete_in_range(struct call *call, struct bytes key);
 void call_refuse_no_room(struct call *call, enum err err);
 /* Aborts the transaction, so that the command runs again. The reply is TRYAGAIN, for callers that cannot repeat it. */
 void call_retry(struct call *call, enum retry_reason reason);
+
+/* Returns whether the call must commit together with others. A forwarded pipeline has `in_exec` too, but can be cut. */
+static inline bool call_is_in_transaction(const struct call *call)
+{
+    return call->queued != NULL || call->in_script || call->replays;
+}
+
 /* Checks that a key of the call may also be used in another bucket, where it may belong to another range. False: an
  * error reply was written. */
 bool call_reaches_bucket(struct call *call, uint16_t bucket, struct bytes key);

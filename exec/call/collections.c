@@ -412,10 +412,15 @@ void call_refuse_work(struct call *call, enum err err)
     }
 }
 
-bool call_has_room(struct call *call, size_t written)
+enum err call_admit_written(const struct call *call, size_t written)
 {
     enum { ASKED_FOR = 16 << 10 };
-    enum err err = written <= ASKED_FOR ? OK : command_admit(call->node, call->command, written);
+    return written <= ASKED_FOR ? OK : command_admit(call->node, call->command, written);
+}
+
+bool call_has_room(struct call *call, size_t written)
+{
+    enum err err = call_admit_written(call, written);
     if (err != OK) call_refuse_no_room(call, err);
     return err == OK;
 }

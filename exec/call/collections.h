@@ -44,6 +44,8 @@ void call_refuse_work(struct call *call, enum err err);
 
 /* Checks that there is space for `written` bytes of pages. The dispatcher has checked only for the arguments. */
 bool call_has_room(struct call *call, size_t written);
+/* The same check, without a reply. */
+enum err call_admit_written(const struct call *call, size_t written);
 /* Stores a value that another key had, or whose pages are written already. */
 bool call_put_whole(struct call *call, struct bytes key, const struct value *value);
 /* Stores a value of any type that call_get_any() has found under `from`, in the bucket `from_bucket`, under `to`. */

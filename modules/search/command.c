@@ -15,14 +15,18 @@
 
 /* ---- running a command ---- */
 
+static bool times_out(struct search_call *running)
+{
+    running->has_timed_out =
+        running->deadline_ns != 0 && op_clock_ns(running->call->host) >= running->deadline_ns;
+    return running->has_timed_out;
+}
+
 static bool goes_on(void *ctx)
 {
     struct search_call *running = ctx;
-    const struct call *call = running->call;
-    running->has_timed_out =
-        running->deadline_ns != 0 && op_clock_ns(call->host) >= running->deadline_ns;
-    running->is_killed = !call_goes_on(call);
-    return !running->has_timed_out && !running->is_killed;
+    running->is_killed = !call_goes_on(running->call);
+    return !times_out(running) && !running->is_killed;
 }
 
 /* Redis' search has no ERR before most of its errors. */
@@ -57,7 +61,8 @@ void search_call_run(struct call *call, void (*run)(struct search_call *running)
         .call = call, .store = bucket_store_of(host, call->view, call->bucket)};
     struct work_limits limits = call_work_limits(call);
     size_t before = answer_size(&call->answer);
-    bool may_be_killed = !in_read_phase() && host->busy.script == NULL && !call->in_exec;
+    bool may_be_killed =
+        !in_read_phase() && host->busy.script == NULL && !call_is_in_transaction(call);
     limits.goes_on = goes_on;
     limits.ctx = &running;
     running.store.call = call;
@@ -92,8 +97,11 @@ void search_call_wait(struct search_call *running)
 {
     enum { NUDGE_MS = 5 }; /* with 0, the loop would spin while the upkeep cannot run */
     struct call *call = running->call;
+    if (times_out(running)) (void)search_fail(&running->search, ERR_AGAIN);
     if (!search_call_end(running)) return;
     if (tentative_read_gives_up()) return;
+    struct node_reruns *reruns = &call->client->reruns;
+    if (reruns->index_awaited_ns == 0) reruns->index_awaited_ns = op_clock_ns(call->host);
     search_schedule(call->host, call->bucket, NUDGE_MS);
     enum err err = search_upkeep_error(call->host, call->bucket);
     if (err != OK) {
@@ -185,21 +193,19 @@ struct index *search_call_complete(struct search_call *running, struct catalog_e
     return search_ok(search) ? index : NULL;
 }
 
-struct index *search_call_open(struct search_call *running, struct bytes name)
+struct index *search_call_open(
+    struct search_call *running, struct catalog_entry *entry, uint64_t timeout_ms)
 {
-    struct index *index = search_call_complete(running, search_call_find(running, name, NULL));
+    uint64_t awaited_ns = running->call->client->reruns.index_awaited_ns;
+    if (timeout_ms != 0 && timeout_ms <= UINT32_MAX) {
+        running->deadline_ns = (awaited_ns != 0 ? awaited_ns : op_clock_ns(running->call->host)) +
+            timeout_ms * MILLISECOND;
+    }
+    struct index *index = search_call_complete(running, entry);
     int64_t expired_ms = 0;
     if (index != NULL && !index_prepare_query(index, &expired_ms)) search_call_wait(running);
     if (expired_ms != 0) node_note_expired(running->call->node, running->store.range, expired_ms);
     return search_ok(&running->search) ? index : NULL;
-}
-
-bool search_call_parse(struct search_call *running, const struct index *index, struct bytes text,
-    const struct query_options *options, struct query *query_out)
-{
-    if (options->timeout_ms != 0)
-        running->deadline_ns = op_clock_ns(running->call->host) + options->timeout_ms * MILLISECOND;
-    return query_parse(&running->search, &index->schema, text, options, query_out);
 }
 
 /* ---- replies ---- */

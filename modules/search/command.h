@@ -32,17 +32,16 @@ bool search_call_may_use(
 /* Like search_call_may_use(), but a refusal ends the search. */
 bool search_call_demand(
     struct search_call *running, const struct name_list *prefixes, enum key_access access);
-/* Finds and opens an index that is complete. NULL: the search has ended, and perhaps the command runs again later. */
-struct index *search_call_open(struct search_call *running, struct bytes name);
-/* The same for an index that the command has found, and does not query. */
+/* Opens an index that is complete, for a query. The timeout includes the wait for that; 0: none. NULL: the search has
+ * ended, and perhaps the command runs again later. */
+struct index *search_call_open(
+    struct search_call *running, struct catalog_entry *entry, uint64_t timeout_ms);
+/* The same for an index that the command does not query. */
 struct index *search_call_complete(struct search_call *running, struct catalog_entry *entry);
 /* Ends the search and takes its reply back. True: the caller replies with an error. False: it had ended already. */
 bool search_call_end(struct search_call *running);
 /* Ends the search, so that the command runs again when the upkeep of its bucket has made progress. */
 void search_call_wait(struct search_call *running);
-/* Starts the clock of TIMEOUT, and parses the query. */
-bool search_call_parse(struct search_call *running, const struct index *index, struct bytes text,
-    const struct query_options *options, struct query *query_out);
 /* Returns whether the reply has become too long, which ends the search. Call it after each result. */
 bool search_call_overflows(struct search_call *running);
 

@@ -133,9 +133,11 @@ static void aggregate(struct search_call *running)
     struct search *search = &running->search;
     struct pipeline pipeline;
     struct query query;
-    struct index *index = search_call_open(running, call->argv[1]);
-    if (index == NULL || !pipeline_parse(search_call_arguments(running, 3), &pipeline) ||
-        !search_call_parse(running, index, call->argv[2], &pipeline.options, &query))
+    struct catalog_entry *entry = search_call_find(running, call->argv[1], NULL);
+    if (entry == NULL || !pipeline_parse(search_call_arguments(running, 3), &pipeline)) return;
+    struct index *index = search_call_open(running, entry, pipeline.options.timeout_ms);
+    if (index == NULL ||
+        !query_parse(search, &index->schema, call->argv[2], &pipeline.options, &query))
         return;
     struct cursor cursor = {.index = index->number, .batch = BATCH_DEFAULT, .idle_ms = IDLE_MS_MAX};
     renew(search, &cursor, pipeline.cursor);

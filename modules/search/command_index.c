@@ -89,12 +89,11 @@ static void delete_documents(struct search_call *running, struct catalog_entry *
     if (!search_call_demand(running, &entry->prefixes, ACCESS_READ_DELETE)) return;
     struct index *index = search_call_complete(running, entry);
     if (index == NULL) return;
-    if (call->in_exec || index->state.documents <= slice_steps(call->host) / STEPS_PER_DOCUMENT) {
-        bucket_delete_documents(index, UINT64_MAX);
-    } else {
-        search_request_purge(call->host, call->bucket, index->number);
-        search_call_wait(running);
-    }
+    bool is_direct = call_is_in_transaction(call) ||
+        index->state.documents <= slice_steps(call->host) / STEPS_PER_DOCUMENT;
+    if (is_direct && bucket_delete_documents(index, UINT64_MAX)) return;
+    if (!is_direct) search_request_purge(call->host, call->bucket, index->number);
+    search_call_wait(running);
 }
 
 static void drop(struct search_call *running)

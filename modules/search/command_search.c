@@ -195,13 +195,14 @@ static void find(struct search_call *running)
     struct request request = {
         .options = QUERY_OPTIONS_DEFAULT, .ranking.most = RESULTS_DEFAULT, .has_content = true};
     struct query query;
-    struct index *index = search_call_open(running, call->argv[1]);
+    struct catalog_entry *entry = search_call_find(running, call->argv[1], NULL);
     for (struct arguments arguments = search_call_arguments(running, 3);
         arguments_left(&arguments);)
         parse_option(&arguments, &request);
     request.has_content &= !request.returns_none;
-    if (!search_ok(search) ||
-        !search_call_parse(running, index, call->argv[2], &request.options, &query))
+    struct index *index = search_call_open(running, entry, request.options.timeout_ms);
+    if (index == NULL ||
+        !query_parse(search, &index->schema, call->argv[2], &request.options, &query))
         return;
     struct bytes sort_by = request.ranking.sort_by;
     if (sort_by.at != NULL && !hit_has_property(index, &query, sort_by)) {
@@ -253,7 +254,8 @@ static void list_tags(struct search_call *running)
 {
     struct call *call = running->call;
     struct tags tags = {.work = running->search.work};
-    struct index *index = search_call_open(running, call->argv[1]);
+    struct index *index =
+        search_call_open(running, search_call_find(running, call->argv[1], NULL), 0);
     if (index == NULL) return;
     const struct field *field = schema_find(&index->schema, call->argv[2]);
     if (field == NULL || field->type != FIELD_TAG) {

@@ -78,12 +78,10 @@ static enum err index_marked(struct op_host *host, struct call *call, size_t *wr
 
 void search_index_command(struct call *call, size_t before)
 {
-    enum { UNCHECKED_BYTES = 16 << 10 }; /* the admission of the command covers them */
     size_t written = 0;
     if (call->abort || call->answer.error != ANSWER_SOUND) return;
     enum err err = index_marked(call->host, call, &written);
-    enum err room =
-        written > UNCHECKED_BYTES ? command_admit(call->node, call->command, written) : OK;
+    enum err room = call_admit_written(call, written);
     if (err == OK && room == OK) return;
     answer_back(&call->answer, before);
     if (err != OK) {

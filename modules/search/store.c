@@ -174,9 +174,12 @@ static bool delete_document(void *ctx, struct hit *hit)
     return --*(uint64_t *)ctx > 0;
 }
 
-void bucket_delete_documents(struct index *index, uint64_t most)
+bool bucket_delete_documents(struct index *index, uint64_t most)
 {
     struct clause all = {.kind = CLAUSE_ALL, .weight = 1};
     const struct query query = {.options = QUERY_OPTIONS_DEFAULT, .root = &all};
+    if (!index_overlay_expired_fields(index)) return false;
     query_each(index, &query, false, delete_document, &most);
+    records_drop_overlay(index->search);
+    return true;
 }

@@ -25,7 +25,7 @@ bool bucket_search_begin(
     struct search *search, struct bucket_store *store, const struct work_limits *limits);
 /* Returns whether the bucket's indexes have missed a write, so that they must be rebuilt. */
 bool bucket_is_stale(struct search *search);
-/* Deletes up to `most` documents of the index, as DEL would. */
-void bucket_delete_documents(struct index *index, uint64_t most);
+/* Deletes up to `most` documents of the index, as DEL would. False: as index_overlay_expired_fields(). */
+bool bucket_delete_documents(struct index *index, uint64_t most);
 
 #endif

@@ -105,8 +105,7 @@ static bool purge(struct slice *slice, struct index *index)
         op_turn_ns(store->host) >= slice->upkeep->purge_until_ns ||
         node_bucket_lock(store->host->node, store->bucket) != NODE_UNLOCKED)
         return false;
-    bucket_delete_documents(index, 1 + slice->limits.steps / STEPS_PER_DOCUMENT);
-    return true;
+    return bucket_delete_documents(index, 1 + slice->limits.steps / STEPS_PER_DOCUMENT);
 }
 
 static bool tend_index(struct slice *slice, struct catalog_entry *entry)

@@ -67,20 +67,27 @@ bool index_remove_expired(struct index *index, int64_t until_ms)
     return expired.count > 0;
 }
 
-bool index_prepare_query(struct index *index, int64_t *latest_ms_out)
+bool index_overlay_expired_fields(struct index *index)
 {
-    int64_t now_ms = index->search->store->now_ms;
-    struct expired fields = find_expired(index, EXPIRY_OF_FIELD, now_ms, OVERLAID_MAX);
-    *latest_ms_out = 0;
+    struct expired fields =
+        find_expired(index, EXPIRY_OF_FIELD, index->search->store->now_ms, OVERLAID_MAX);
     if (fields.count == OVERLAID_MAX) return false;
     if (fields.count > 0) {
         records_use_overlay(index->search);
         update_all(index, fields.numbers);
     }
+    return true;
+}
+
+bool index_prepare_query(struct index *index, int64_t *latest_ms_out)
+{
+    int64_t now_ms = index->search->store->now_ms;
+    *latest_ms_out = 0;
+    if (!index_overlay_expired_fields(index)) return false;
     struct expired keys = find_expired(index, EXPIRY_OF_KEY, now_ms, UINT64_MAX);
     index->expired = keys.numbers;
     index->expired_length = keys.length;
     /* an entry has only the first expiry of a hash's fields */
-    *latest_ms_out = fields.count > 0 ? now_ms : keys.latest_ms;
+    *latest_ms_out = index->search->overlay != NULL ? now_ms : keys.latest_ms;
     return true;
 }

@@ -89,9 +89,11 @@ uint64_t index_backfilled(struct index *index);
 enum expiry_kind { EXPIRY_OF_KEY, EXPIRY_OF_FIELD };
 /* Updates some of the documents whose keys had expired by then. Returns false if there were none. */
 bool index_remove_expired(struct index *index, int64_t until_ms);
-/* Call before a query. Hides the documents that have expired, and updates those with expired fields in an overlay. Sets
- * *latest_ms_out to the latest of these expiries, or 0. False: the second kind are too many; the query must wait for
- * the removal of their fields. */
+/* Updates the documents with expired fields in an overlay; the index must not be saved afterwards. False: they are too
+ * many, and the index is unchanged. The caller must then wait for the removal of these fields. */
+bool index_overlay_expired_fields(struct index *index);
+/* Call before a query. Does the same, and hides the documents that have expired. Sets *latest_ms_out to the latest of
+ * all these expiries, or 0. */
 bool index_prepare_query(struct index *index, int64_t *latest_ms_out);
 
 /* ---- merge.c ---- */

@@ -12,7 +12,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import KEEP_LEADER, KNOWN_ERRORS, Clients, Cluster, answered  # noqa: E402
-from lib import Client, ConnectionLost, Node, RespError, check, eventually, labels, main, run, take_seed  # noqa: E402
+from lib import Client, ConnectionLost, Node, RespError, check, encode, eventually, labels, main, run, take_seed  # noqa: E402
 
 CREATE = "FT.CREATE i PREFIX 1 d: SCHEMA t TEXT g TAG n NUMERIC".split()
 QUERIES = {
@@ -243,6 +243,7 @@ def test_large_index_is_stopped_and_dropped():
         fill(client, 100000)
         client.must("SET", "other", "stays")
         client.must(*CREATE)
+        refused(client.cmd("FT.SEARCH", "i", "nothing", "TIMEOUT", 20), "Timeout limit")
         node.kill9()
         node.start()
         client, killer = node.client(), node.client()
@@ -257,6 +258,22 @@ def test_large_index_is_stopped_and_dropped():
         client.must("FT.DROPINDEX", "i", "DD")
         check(client.must("DBSIZE") == 1 and client.must("FT._LIST") == [])
         verify(node)
+
+
+@labels("long")
+def test_a_pipeline_through_a_follower_is_no_transaction():
+    with Cluster(3, args=(*KEEP_LEADER, "--busy-reply-threshold", 50, "--client-memory", "16mb")) as cluster:
+        fill(cluster.client(), 100000)
+        cluster.client().must(*CREATE)
+        leader = cluster.leader_of("d:0")
+        client, killer = next(node for node in cluster if node is not leader).client(), leader.client()
+        refused(client.cmd("FT.SEARCH", "i", "nothing", "TIMEOUT", 20), "Timeout limit")
+        check(count_of(client) == 100000)
+        client.send_raw(encode(("SET", "other", 1)) + encode(("FT.AGGREGATE", "i", "*", "FILTER", "||".join(["@n<0"] * 2000))))
+        eventually(lambda: killer.cmd("SCRIPT", "KILL") == "OK", what="the search is killed")
+        check(client.read() == "OK")
+        refused(client.read(), "killed")
+        check(client.pipeline([("SET", "other", 2), ("FT.DROPINDEX", "i", "DD"), ("DBSIZE",)]) == ["OK", "OK", 1])
 
 
 main()
