@@ -45,8 +45,7 @@ static void index_batch(struct search *search, const struct bucket_store *store)
     for (size_t i = 0; i < count && search_ok(search); i++) {
         if (open[i] == NULL) continue;
         index_save(open[i]);
-        search_note_write(
-            store->host, store->bucket, open[i]->state.next_number - open[i]->state.first_fresh);
+        search_note_write(store->host, store->bucket, index_fresh_weight(open[i]));
     }
 }
 

@@ -123,7 +123,7 @@ static bool tend_index(struct slice *slice, struct catalog_entry *entry)
     struct upkeep_limits limits = slice->limits;
     limits.is_idle &= !state->is_backfilling;
     bool has_worked = index_tend_segments(index, &limits);
-    slice->is_behind = state->next_number - state->first_fresh >= UINT64_C(2) * limits.fresh_min;
+    slice->is_behind = index_fresh_weight(index) >= UINT64_C(2) * limits.fresh_min;
     if (state->is_backfilling && !slice->is_behind) {
         index_backfill(index, limits.steps);
         has_worked = true;

@@ -37,12 +37,13 @@ static bool has_expired(const struct check *check, int64_t expires_ms)
 /* ---- documents ---- */
 
 static void check_words(
-    struct check *check, const struct document_record *record, struct bytes words)
+    struct check *check, const struct document_record *record, struct bytes words, bool is_long)
 {
     struct index *index = check->index;
     struct value fresh;
-    (void)record_read(check->search, index_record(index, TABLE_FRESH, record->number), &fresh);
-    bool is_fresh = record->number >= index->state.first_fresh;
+    (void)record_read(check->search,
+        index_record(index, is_long ? TABLE_LONG_TEXTS : TABLE_FRESH, record->number), &fresh);
+    bool is_fresh = is_long || record->number >= index->state.first_fresh;
     expect(check, bytes_equal(fresh.bytes, is_fresh ? words : bytes_of("", 0)), record->key,
         "the index has other words");
     for (struct word_reader reader = word_reader_of(check->search, words);
@@ -111,7 +112,7 @@ static void check_document(struct check *check, uint64_t number)
     if (!extract.exists || extract.is_left_out) return;
     number_set_add(check->judged, number);
     check->entry_sum += entry_sum;
-    check_words(check, &record, words_encode(index, &extract, &length));
+    check_words(check, &record, words_encode(index, &extract, &length), extract.has_long_text);
     expect(check,
         length == record.length && extract.content_hash == record.content &&
             bytes_equal(extract_entries(index, &extract, length), record.entries),
@@ -219,7 +220,7 @@ static bool subtract_postings(void *ctx, const struct tree_entry *stored)
 static void check_trees(struct check *check)
 {
     const struct bytes none = bytes_of("", 0);
-    const struct key_range all = {none, bytes_of("\xff\xff\xff\xff", 4)};
+    const struct key_range all = {.first = none};
     const struct index_state *state = &check->index->state;
     struct segments segments = segments_load(check->index);
     tree_scan(check->search, &state->values, all, false, subtract_entry, check);

@@ -35,11 +35,6 @@ struct json_matches document_select(struct document *json, struct bytes path)
     return (struct json_matches){0};
 }
 
-static struct cell text_cell(struct bytes text)
-{
-    return (struct cell){.kind = CELL_TEXT, .text = text};
-}
-
 static struct cell array_of(struct document *json, struct json_matches matches)
 {
     struct byte_array text = {0};
@@ -48,7 +43,7 @@ static struct cell array_of(struct document *json, struct json_matches matches)
         append_bytes(json->work, &text, json_text(json->collection, matches.at[i]));
     }
     append_bytes(json->work, &text, bytes_of_text("]"));
-    return text_cell(byte_array_view(&text));
+    return cell_of_text(byte_array_view(&text));
 }
 
 struct cell document_get(struct document *document, struct bytes path, enum document_form form)
@@ -58,7 +53,7 @@ struct cell document_get(struct document *document, struct bytes path, enum docu
     struct bytes text;
     if (document->collection == NULL) return absent;
     if (collection_type(document->collection) == TYPE_HASH)
-        return document_field(document, path, &text) ? text_cell(text) : absent;
+        return document_field(document, path, &text) ? cell_of_text(text) : absent;
     struct json_matches matches = document_select(document, path);
     if (matches.count == 0) return absent;
     if (form == AS_ARRAY) return array_of(document, matches);
@@ -66,9 +61,8 @@ struct cell document_get(struct document *document, struct bytes path, enum docu
     if (!search_ok(document->search)) return absent;
     enum json_kind kind = json_text_kind(text);
     if (kind == JSON_IS_NULL) return (struct cell){.kind = CELL_NULL};
-    if (kind == JSON_IS_STRING) return text_cell(json_unquote(document->work, text));
+    if (kind == JSON_IS_STRING) return cell_of_text(json_unquote(document->work, text));
     if (kind == JSON_IS_BOOLEAN) text = bytes_of_text(text.at[0] == 't' ? "1" : "0");
-    if (form == AS_VALUE && json_number_read(text, &number))
-        return (struct cell){.kind = CELL_NUMBER, .number = number.real};
-    return text_cell(text);
+    if (form == AS_VALUE && json_number_read(text, &number)) return cell_of_number(number.real);
+    return cell_of_text(text);
 }

@@ -11,8 +11,11 @@
 
 enum { CODE_SIZE = 2, NUMBER_SIZE = 6 };
 enum {
-    CODE_EXPIRY = 0xf000
-}; /* plus an enum expiry_kind; the value is a u64 time, and the document's u32 length */
+    /* The document's words are in TABLE_LONG_TEXTS. The entry has no value. */
+    CODE_LONG_TEXT = 0xefff,
+    /* Plus an enum expiry_kind. The value is a u64 time, and the document's u32 length. */
+    CODE_EXPIRY = 0xf000,
+};
 enum { EXPIRY_ENTRY_SIZE = CODE_SIZE + 8 + 4 };
 
 /* The value is a tag and a zero byte, or a sortable_real() of a number or of a place's score. */

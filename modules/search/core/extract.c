@@ -8,8 +8,9 @@
 #include "modules/search/core/expression.h"
 #include "types/geohash.h"
 
-/* Each record of a document, and the segment that its words make, must fit a transaction. */
-enum { INDEXED_BYTES_MAX = 8 << 20, BYTES_PER_VALUE = 32 };
+/* The records of a document must fit one transaction, also in a small container. An entry is stored twice, and its
+ * pages may be half empty. */
+enum { INDEXED_BYTES_MAX = 32 << 20, BYTES_PER_VALUE = 32, COPIES_OF_ENTRY = 4 };
 
 struct reading {
     struct index *index;
@@ -34,7 +35,7 @@ __attribute__((format(printf, 2, 3))) static bool reject(
 
 static bool fits(struct reading *reading, size_t size)
 {
-    reading->extract->bytes += BYTES_PER_VALUE + size;
+    reading->extract->bytes += size;
     return reading->extract->bytes <= INDEXED_BYTES_MAX ||
         reject(reading, "The indexed values of one document are limited to %d bytes",
             (int)INDEXED_BYTES_MAX);
@@ -44,7 +45,7 @@ static bool add_entry(struct reading *reading, struct bytes entry)
 {
     struct bytes *added = WORK_ADD(reading->work, &reading->extract->entries);
     if (added != NULL) *added = entry;
-    return added != NULL && fits(reading, entry.size);
+    return added != NULL && fits(reading, COPIES_OF_ENTRY * (BYTES_PER_VALUE + entry.size));
 }
 
 static bool add_real(struct reading *reading, double real)
@@ -65,7 +66,7 @@ static bool add_content(struct reading *reading, struct bytes bytes)
 {
     struct extract *extract = reading->extract;
     struct field_content *added = WORK_ADD(reading->work, &extract->contents);
-    if (added == NULL || !fits(reading, bytes.size)) return false;
+    if (added == NULL || !fits(reading, BYTES_PER_VALUE + bytes.size)) return false;
     *added = (struct field_content){reading->field, bytes};
     extract->content_hash = hash64(extract->content_hash + reading->field->number, bytes);
     return true;
@@ -234,14 +235,13 @@ static struct cell get_property(struct properties *properties, uint32_t number)
 {
     const struct filter *filter = (struct filter *)properties;
     struct bytes name = filter->names.at[number];
-    if (bytes_equal(name, bytes_of_text("__key")))
-        return (struct cell){.kind = CELL_TEXT, .text = filter->key};
+    if (bytes_equal(name, bytes_of_text("__key"))) return cell_of_text(filter->key);
     const struct field *field = schema_find(&filter->index->schema, name);
     struct cell cell = document_get(filter->document, field != NULL ? field->path : name, AS_VALUE);
     double real;
     if (field != NULL && field->type == FIELD_NUMERIC && cell.kind == CELL_TEXT &&
         number_parse(cell.text, &real))
-        return (struct cell){.kind = CELL_NUMBER, .number = real};
+        return cell_of_number(real);
     return cell;
 }
 
@@ -274,19 +274,23 @@ static bool passes_filter(struct index *index, struct bytes key, struct document
 
 /* ---- a document ---- */
 
-/* A flush needs some hundred bytes for each distinct word. Words with the same bit count once. */
-static bool has_few_words(struct reading *reading)
+/* A flush needs some hundred bytes of memory for each distinct word, and its segment must fit one transaction. Words
+ * with the same bit count once. */
+static bool is_too_long_to_flush(const struct reading *reading)
 {
-    enum { WORDS_MAX = 100'000, BITS = 1 << 21, STEPS_PER_WORD = 1 };
+    enum { WORDS_MAX = 100'000, BYTES_MAX = 8 << 20, BITS = 1 << 21, STEPS_PER_WORD = 1 };
     const struct extract *extract = reading->extract;
-    if (extract->bytes / 2 < WORDS_MAX) return true;
+    size_t bytes = 0, count = 0;
+    for (size_t i = 0; i < extract->contents.count; i++) {
+        if (extract->contents.at[i].field->type == FIELD_TEXT)
+            bytes += extract->contents.at[i].bytes.size + 1;
+    }
+    if (bytes / 2 < WORDS_MAX || bytes > BYTES_MAX) return bytes > BYTES_MAX;
     uint8_t *seen = work_take_zeroed(reading->work, BITS / 8, 1);
-    uint8_t *word = work_take(reading->work, lower_size_max(extract->bytes));
-    size_t count = 0;
+    uint8_t *word = work_take(reading->work, lower_size_max(bytes));
     for (size_t i = 0; i < extract->contents.count && count <= WORDS_MAX; i++) {
         struct bytes text = extract->contents.at[i].bytes;
-        reading->field = extract->contents.at[i].field;
-        if (reading->field->type != FIELD_TEXT) continue;
+        if (extract->contents.at[i].field->type != FIELD_TEXT) continue;
         for (size_t size;
             work_spend(reading->work, STEPS_PER_WORD) && (size = word_next(&text, word)) > 0;) {
             uint64_t bit = hash64(reading->index->seed, bytes_of(word, size)) % BITS;
@@ -294,8 +298,7 @@ static bool has_few_words(struct reading *reading)
             seen[bit / 8] |= (uint8_t)(1 << bit % 8);
         }
     }
-    return count <= WORDS_MAX ||
-        reject(reading, "One document is limited to %d distinct words", (int)WORDS_MAX);
+    return count > WORDS_MAX;
 }
 
 struct extract extract_document(struct index *index, struct bytes key)
@@ -312,7 +315,10 @@ struct extract extract_document(struct index *index, struct bytes key)
         reading.field = &schema->fields.at[i];
         is_in = (reading.field->flags & FIELD_NOINDEX) != 0 || read_field(&reading, &document);
     }
-    is_in = is_in && has_few_words(&reading);
+    if (is_in && is_too_long_to_flush(&reading)) {
+        extract.has_long_text = is_in =
+            add_entry(&reading, entry_begin(reading.work, CODE_LONG_TEXT, bytes_of("", 0), false));
+    }
     extract.expires_ms[EXPIRY_OF_FIELD] = collection_next_expiry(document.collection);
     extract.expires_ms[EXPIRY_OF_KEY] = is_in ? document.expires_ms : 0;
     extract.is_left_out = !is_in;

@@ -19,6 +19,7 @@ struct extract {
     uint64_t content_hash;
     struct name_list entries; /* without those for expiries */
     size_t bytes;
+    bool has_long_text; /* and so the entry CODE_LONG_TEXT */
     const struct field *bad_field; /* NULL: no value is bad */
     struct bytes error;
 };

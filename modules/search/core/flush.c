@@ -143,7 +143,9 @@ void segments_flush(struct index *index, struct segments *segments, uint64_t ste
         if (!record_read(search, key, &record)) continue;
         invert(&inverter, key.number, record.bytes);
         record_remove(search, key);
+        state->fresh_bytes -= record.bytes.size;
     }
+    if (state->first_fresh == state->next_number) state->fresh_bytes = 0;
     stemmer_close(inverter.stemmer);
     index->is_changed = true;
     if (inverter.term_count > 0 && WORK_ROOM(search->work, segments, 1)) {

@@ -39,6 +39,7 @@ static void get_state(struct index *index)
     struct bytes rest = record_must_get(search, index_record(index, TABLE_META, META_STATE));
     state->next_number = take_varint(search, &rest);
     state->first_fresh = take_varint(search, &rest);
+    state->fresh_bytes = take_varint(search, &rest);
     state->documents = take_varint(search, &rest);
     state->total_length = take_varint(search, &rest);
     state->expiring = take_varint(search, &rest);
@@ -56,8 +57,8 @@ void index_save(struct index *index)
     struct byte_array out = {0};
     if (index->values != NULL) open_tree_save(index->values, &index->state.values);
     if (index->is_changed || index->values != NULL) {
-        const uint64_t numbers[] = {state->next_number, state->first_fresh, state->documents,
-            state->total_length, state->expiring, state->is_backfilling};
+        const uint64_t numbers[] = {state->next_number, state->first_fresh, state->fresh_bytes,
+            state->documents, state->total_length, state->expiring, state->is_backfilling};
         for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
             append_varint(work, &out, numbers[i]);
         tree_header_put(work, &out, &state->values);

@@ -13,7 +13,9 @@
 /* What every change of a document rewrites. */
 struct index_state {
     uint64_t next_number; /* numbers begin at 0 */
-    uint64_t first_fresh; /* the words of lower numbers are in segments */
+    uint64_t first_fresh; /* the words of lower numbers are in segments, or are long texts */
+    uint64_t
+        fresh_bytes; /* of the words from there on; removed documents count until all are flushed */
     uint64_t documents,
         total_length; /* of the documents that have a number, even if they have expired */
     uint64_t expiring; /* entries for expiries in `values` */
@@ -44,6 +46,15 @@ static inline struct record_key index_record(
     const struct index *index, uint32_t table, uint64_t number)
 {
     return (struct record_key){index->number, table, number};
+}
+
+/* Returns the number of fresh documents, or more if they are large. Every query for a word reads them. */
+static inline uint64_t index_fresh_weight(const struct index *index)
+{
+    enum { BYTES_PER_DOCUMENT = 4096 };
+    uint64_t count = index->state.next_number - index->state.first_fresh;
+    uint64_t by_size = index->state.fresh_bytes / BYTES_PER_DOCUMENT;
+    return count > by_size ? count : by_size;
 }
 
 /* ---- index.c; NULL: the operation has ended ---- */

@@ -5,16 +5,25 @@
 #include "modules/search/core/segments.h"
 
 /* A word clause is the union of the terms that it stands for, and is scored as one term. Its postings are a list of
- * chunks from all segments, and one chunk for each term in the fresh documents. Only chunks that overlap the window are
- * in memory. */
+ * chunks from all segments, one chunk for the fresh documents, and one for the long texts. Only chunks that overlap the
+ * window are in memory. */
 
 enum { SIZE_CLASSES = 32, POSITION_BITS = 48 };
+
+/* Documents whose words no segment has, by rising number. */
+struct unflushed {
+    struct unflushed_words {
+        uint64_t number;
+        struct bytes record;
+    } *at;
+    size_t count, capacity;
+};
 
 struct text_reader {
     struct index *index;
     const struct query_options *options;
     struct segments segments;
-    struct bytes *fresh; /* the records from first_fresh on */
+    struct unflushed fresh, long_texts;
     void *
         free_copies[SIZE_CLASSES]; /* lists of memory for chunks, by the power of two of its size */
     float weights[TEXT_FIELDS_MAX];
@@ -50,23 +59,51 @@ struct word_matcher {
     struct positions positions; /* of the window, each below its document's offset */
 };
 
+static bool add_long_text(void *ctx, const struct tree_entry *stored)
+{
+    struct text_reader *reader = ctx;
+    struct search *search = reader->index->search;
+    struct unflushed_words *added = WORK_ADD(search->work, &reader->long_texts);
+    struct bytes entry;
+    return added != NULL && entry_split(search, stored->key, &entry, &added->number);
+}
+
+/* A document that is gone, or has no words, gets no bytes. */
+static void read_words(struct index *index, uint32_t table, struct unflushed *documents)
+{
+    for (size_t i = 0; i < documents->count; i++) {
+        struct value record;
+        (void)record_read(
+            index->search, index_record(index, table, documents->at[i].number), &record);
+        documents->at[i].record = record.bytes;
+    }
+}
+
+static void load_unflushed(struct text_reader *reader)
+{
+    struct index *index = reader->index;
+    struct work *work = index->search->work;
+    const struct index_state *state = &index->state;
+    if (!WORK_ROOM(work, &reader->fresh, state->next_number - state->first_fresh)) return;
+    for (uint64_t number = state->first_fresh; number < state->next_number; number++)
+        reader->fresh.at[reader->fresh.count++].number = number;
+    tree_scan(index->search, &state->values,
+        key_range_of_prefix(work, entry_begin(work, CODE_LONG_TEXT, bytes_of("", 0), false)), false,
+        add_long_text, reader);
+    read_words(index, TABLE_FRESH, &reader->fresh);
+    read_words(index, TABLE_LONG_TEXTS, &reader->long_texts);
+}
+
 struct text_reader *text_reader_new(struct index *index, const struct query_options *options)
 {
     struct search *search = index->search;
     const struct index_state *state = &index->state;
     struct text_reader *reader = work_take_zeroed(search->work, 1, sizeof *reader);
-    struct bytes *fresh =
-        work_take_zeroed(search->work, state->next_number - state->first_fresh, sizeof *fresh);
-    if (reader == NULL || fresh == NULL) return NULL;
+    if (reader == NULL) return NULL;
     reader->index = index;
     reader->options = options;
     reader->segments = segments_load(index);
-    reader->fresh = fresh;
-    for (uint64_t number = state->first_fresh; number < state->next_number; number++) {
-        struct value record;
-        if (record_read(search, index_record(index, TABLE_FRESH, number), &record))
-            fresh[number - state->first_fresh] = record.bytes;
-    }
+    load_unflushed(reader);
     for (size_t i = 0; i < index->schema.fields.count; i++) {
         const struct field *field = &index->schema.fields.at[i];
         if (field->type == FIELD_TEXT) reader->weights[field->text_number] = (float)field->weight;
@@ -143,8 +180,7 @@ static void add_term(
 static void add_pattern(struct word_matcher *matcher, const struct clause *clause)
 {
     struct bytes prefix = pattern_prefix(&clause->pattern);
-    struct key_range range = {
-        bytes_of("\2", 1), bytes_of("\xff\xff\xff\xff", 4)}; /* all words, and no stems */
+    struct key_range range = {.first = bytes_of("\2", 1)}; /* all words, and no stems */
     if (prefix.size > 0 && prefix.at[0] <= STEM_MARK) return;
     if (prefix.size > 0 && prefix.at[0] < UINT8_MAX)
         range = key_range_of_prefix(matcher->reader->index->search->work, prefix);
@@ -172,17 +208,15 @@ static bool has_stem(struct search *search, const struct stemming *stemming, str
     return bytes_equal(stemmer_stem(search, stemming->stemmer, word), stem);
 }
 
-static void add_fresh(
-    struct word_matcher *matcher, const struct clause *clause, const struct stemming *stemming)
+static void add_unflushed(struct word_matcher *matcher, const struct clause *clause,
+    const struct stemming *stemming, const struct unflushed *documents)
 {
     enum { BYTES_PER_STEP = 64 };
-    const struct index *index = matcher->reader->index;
     const struct pattern *pattern = &clause->pattern;
-    struct search *search = index->search;
+    struct search *search = matcher->reader->index->search;
     struct postings found = {0};
-    for (uint64_t number = index->state.first_fresh; number < index->state.next_number; number++) {
-        struct word_reader words =
-            word_reader_of(search, matcher->reader->fresh[number - index->state.first_fresh]);
+    for (size_t i = 0; i < documents->count; i++) {
+        struct word_reader words = word_reader_of(search, documents->at[i].record);
         if (!search_spend(search, words.rest.size / BYTES_PER_STEP)) return;
         while (word_reader_next(&words)) {
             bool matches = pattern->kind == PATTERN_EXACT
@@ -191,7 +225,7 @@ static void add_fresh(
             if (matches ? (clause->fields >> words.field & 1) != 0
                         : (stemming->fields >> words.field & 1) != 0 &&
                         has_stem(search, stemming, words.word))
-                postings_add(search->work, &found, number, &words);
+                postings_add(search->work, &found, documents->at[i].number, &words);
         }
     }
     if (found.bytes.count == 0 || !WORK_ROOM(search->work, &matcher->chunks, 1)) return;
@@ -260,7 +294,8 @@ struct word_matcher *word_matcher_new(struct text_reader *reader, const struct c
     } else {
         add_pattern(matcher, clause);
     }
-    add_fresh(matcher, clause, &stemming);
+    add_unflushed(matcher, clause, &stemming, &reader->fresh);
+    add_unflushed(matcher, clause, &stemming, &reader->long_texts);
     stemmer_close(stemming.stemmer);
     if (matcher->chunks.count > 1)
         qsort(matcher->chunks.at, matcher->chunks.count, sizeof *matcher->chunks.at, by_first);

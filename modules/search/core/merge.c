@@ -159,7 +159,7 @@ static bool collect_garbage(struct index *index, struct segments *segments, uint
 bool index_tend_segments(struct index *index, const struct upkeep_limits *limits)
 {
     struct search *search = index->search;
-    uint64_t fresh = index->state.next_number - index->state.first_fresh;
+    uint64_t fresh = index_fresh_weight(index);
     ASSERT(index->expired == NULL && limits->fresh_min > 0);
     if (index->schema.text_fields == 0) return false;
     struct segments segments = segments_load(index);

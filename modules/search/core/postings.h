@@ -11,7 +11,7 @@ enum { STEM_MARK = 1 };
 
 /* ---- the words of a fresh document ---- */
 
-/* Returns the record for TABLE_FRESH in search->scratch, with no bytes if the document has no words. */
+/* Returns the record of a document's words in search->scratch, with no bytes if it has none. */
 struct bytes words_encode(struct index *index, const struct extract *extract, uint32_t *length_out);
 /* Returns how often the document has its most frequent word, by the weights of the fields; at least 1. Only TFIDF needs
  * this, so it is not stored, and the document is read. */

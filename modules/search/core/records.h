@@ -17,6 +17,7 @@ enum {
     TABLE_FRESH, /* by the number of a document: its words, until a segment has them */
     TABLE_VALUES, /* the pages of the tree of tags, numbers, places and expiries */
     TABLE_CURSORS, /* the rows that FT.CURSOR READ has yet to return */
+    TABLE_LONG_TEXTS, /* by the number of a document: its words, if they are too many for a segment */
     TABLE_VECTORS = 1 << 12, /* plus the number of the field */
     TABLE_CODES = 2 << 12, /* likewise */
     TABLE_SEGMENTS = 1 << 16, /* and all higher ones: the pages of a segment */

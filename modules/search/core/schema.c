@@ -47,6 +47,15 @@ static void parse_separator(struct arguments *arguments, struct field *field)
     }
 }
 
+/* Returns whether the next argument is followed by what follows the path of a field. */
+static bool begins_field(struct arguments rest)
+{
+    if (rest.count < 2) return false;
+    (void)arguments_text(&rest, "SCHEMA");
+    return arguments_accept(&rest, "as") ||
+        accept_name(&rest, field_type_names, FIELD_TYPES, UINT32_MAX) >= 0;
+}
+
 static void parse_field_options(struct arguments *arguments, struct field *field)
 {
     enum { ANY = FIELD_SORTABLE | FIELD_UNF | FIELD_NOINDEX | FIELD_INDEXMISSING };
@@ -60,6 +69,8 @@ static void parse_field_options(struct arguments *arguments, struct field *field
         int flag = accept_name(arguments, field_flag_names, FIELD_FLAGS, allowed[field->type]);
         if (flag >= 0) {
             field->flags |= 1u << flag;
+        } else if (begins_field(*arguments)) {
+            return; /* it may be named `weight` */
         } else if (field->type == FIELD_TEXT && arguments_accept(arguments, "weight")) {
             field->weight = arguments_real(arguments, "weight");
             if (!(field->weight >= 0 && field->weight <= UINT32_MAX)) {

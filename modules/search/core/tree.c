@@ -89,7 +89,7 @@ void tree_scan(struct search *search, const struct tree_header *header, struct k
             goes_on =
                 entry_of(&open, (backwards ? tree_previous : tree_next)(&open.tree), &entry) &&
                 (backwards ? bytes_compare(entry.key, range.first) >= 0
-                           : bytes_compare(entry.key, range.end) < 0) &&
+                           : range.end.at == NULL || bytes_compare(entry.key, range.end) < 0) &&
                 each(ctx, &entry);
         }
         goes_on = goes_on && search_spend(search, SCAN_BATCH);

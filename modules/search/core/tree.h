@@ -27,7 +27,7 @@ struct tree_entry {
 
 /* The keys from `first` to before `end`. */
 struct key_range {
-    struct bytes first, end;
+    struct bytes first, end; /* `end.at` NULL, only in a forward scan: to the last key */
 };
 
 /* Returns the range of the keys with this prefix, which must have a byte below 255. */

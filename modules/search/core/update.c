@@ -17,7 +17,10 @@ static void change_entry(struct index *index, struct bytes entry, uint64_t numbe
     } else {
         open_tree_remove(index->values, key);
     }
-    if (load_u16_be(entry.at) >= CODE_EXPIRY) index->state.expiring += adds ? 1 : UINT64_MAX;
+    uint16_t code = load_u16_be(entry.at);
+    if (code >= CODE_EXPIRY) index->state.expiring += adds ? 1 : UINT64_MAX;
+    if (code == CODE_LONG_TEXT && !adds)
+        record_remove(search, index_record(index, TABLE_LONG_TEXTS, number));
 }
 
 /* Changes the tree from one sorted list of a document's entries to another. */
@@ -63,8 +66,11 @@ static uint64_t add_document(struct index *index, struct bytes key, struct extra
         .key = key,
         .content = extract->content_hash};
     struct bytes words = words_encode(index, extract, &record.length);
-    if (words.size > 0) {
-        record_put(index->search, index_record(index, TABLE_FRESH, record.number), words, NULL);
+    uint32_t table = extract->has_long_text ? TABLE_LONG_TEXTS : TABLE_FRESH;
+    if (words.size > 0)
+        record_put(index->search, index_record(index, table, record.number), words, NULL);
+    if (words.size > 0 && table == TABLE_FRESH) {
+        state->fresh_bytes += words.size;
     } else if (state->first_fresh == record.number) {
         state->first_fresh++;
     }

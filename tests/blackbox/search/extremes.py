@@ -3,9 +3,11 @@
 
 import os
 import sys
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Client, Node, RespError, check, eventually, main  # noqa: E402
+from shop import stop_and_verify  # noqa: E402
 
 SMALL = ("--client-memory", "48mb", "--memory", "96mb")
 
@@ -28,14 +30,45 @@ def test_a_backfill_ends_although_a_batch_exceeds_a_transaction() -> None:
         check(client.must("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [2050])
 
 
-def test_a_document_with_too_many_words_is_left_out() -> None:
+def test_long_texts_are_found() -> None:
     with Node(args=SMALL) as node, node.client() as client:
-        client.must("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
-        for key, count in ("fits", 90_000), ("over", 120_000):
+        client.must("HSET", "long", "t", "running on and " * 700_000 + "last word")
+        client.must("FT.CREATE", "i", "SCHEMA", "t", "TEXT", "g", "TAG")
+        for key, count in ("fits", 90_000), ("varied", 400_000):
             client.must("HSET", key, "t", " ".join(f"w{i}" for i in range(count)))
-        check(found(client, "w89999") == [b"fits"])
-        errors = pairs(pairs(client.must("FT.INFO", "i"))["Index Errors"])
-        check(errors["last indexing error key"] == b"over" and "distinct words" in errors["last indexing error"], errors)
+        client.must("HSET", "varied", "g", "changed")
+        client.must("EXPIRE", "long", 9000)
+        check(sorted(found(client, "w89999")) == [b"fits", b"varied"])
+        check(found(client, "w39999*") != [] and found(client, '"w399998 w399999"') == [b"varied"])
+        check(found(client, "runs") == found(client, '"last word"') == [b"long"])
+        client.must("HSET", "varied", "t", "short")
+        check(found(client, "w399999") == [] and found(client, "short") == [b"varied"])
+        stop_and_verify(node)
+
+
+def test_drop_deletes_what_a_search_finds_when_a_field_has_just_expired() -> None:
+    script = """
+        redis.call('HSET', 'healed', 'n', 'bad', 'g', 'x')
+        redis.call('HSET', 'filtered', 'n', 1, 'g', 'x')
+        redis.call('HPEXPIREAT', 'healed', ARGV[1], 'FIELDS', 1, 'n')
+        redis.call('HPEXPIREAT', 'filtered', ARGV[1], 'FIELDS', 1, 'g')"""
+    with Node() as node, node.client() as client:
+        client.must("FT.CREATE", "i", "FILTER", "@g=='x'", "SCHEMA", "n", "NUMERIC", "g", "TAG")
+        due_ms = int(time.time() * 1000) + 500
+        client.must("EVAL", script, 0, due_ms)
+        client.must("CLIENT", "PAUSE", 600, "WRITE")  # also holds the removal of the fields
+        client.must("FT.DROPINDEX", "i", "DD")
+        check(client.must("KEYS", "*") == [b"filtered"])
+
+
+def test_a_field_may_be_named_like_an_option() -> None:
+    with Node() as node, node.client() as client:
+        client.must("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        client.must("FT.ALTER", "i", "SCHEMA", "ADD", "weight", "NUMERIC")
+        client.must("HSET", "d", "weight", 3, "t", b"\xff\xff\xff\xff\xffodd")
+        check(found(client, "@weight:[3 3]") == [b"d"])
+        eventually(lambda: float(pairs(client.must("FT.INFO", "i"))["inverted_sz_mb"]) > 0, what="a segment")
+        check(found(client, "*odd") == [b"d"])
 
 
 def test_pages_of_a_sort_agree() -> None:
