@@ -29,12 +29,16 @@ struct node_reruns {
     uint32_t counted; /* of an EXEC: its commands that are in the statistics already */
     /* of a value that it has found no room for, which its arguments do not show */
     size_t write_size;
+    /* A search has waited for the index with this number since then; 0: none has. */
+    struct index_wait {
+        uint64_t since_ns;
+        uint32_t index;
+    } index_wait;
     /* A script has needed the exact number of keys of this bucket, or of NODE_ALL_BUCKETS. */
     bool needs_count;
     uint16_t count_bucket;
     /* The RPC has begun to fetch a leaderless bucket's records from the other replicas. */
     bool has_fetched;
-    uint64_t index_awaited_ns; /* when a search first waited for its index; 0: it has not */
     bool needs_leader; /* the command has given up on a follower */
 };
 

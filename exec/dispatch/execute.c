@@ -650,7 +650,7 @@ static bool note_wait(struct context *context)
     execution->reruns.write_size = client->reruns.write_size;
     execution->reruns.needs_count = client->reruns.needs_count;
     execution->reruns.count_bucket = client->reruns.count_bucket;
-    execution->reruns.index_awaited_ns = client->reruns.index_awaited_ns;
+    execution->reruns.index_wait = client->reruns.index_wait;
     if (client->disk_read != 0) {
         execution->awaits = node_awaits_read(client->disk_read);
         execution->reruns.disk_waits = client->reruns.disk_waits + 1;

@@ -93,15 +93,16 @@ bool search_call_end(struct search_call *running)
     return running->has_replied;
 }
 
-void search_call_wait(struct search_call *running)
+void search_call_wait(struct search_call *running, const struct index *index)
 {
     enum { NUDGE_MS = 5 }; /* with 0, the loop would spin while the upkeep cannot run */
     struct call *call = running->call;
     if (times_out(running)) (void)search_fail(&running->search, ERR_AGAIN);
     if (!search_call_end(running)) return;
     if (tentative_read_gives_up()) return;
-    struct node_reruns *reruns = &call->client->reruns;
-    if (reruns->index_awaited_ns == 0) reruns->index_awaited_ns = op_clock_ns(call->host);
+    struct index_wait *wait = &call->client->reruns.index_wait;
+    if (wait->index != index->number)
+        *wait = (struct index_wait){op_clock_ns(call->host), index->number};
     search_schedule(call->host, call->bucket, NUDGE_MS);
     enum err err = search_upkeep_error(call->host, call->bucket);
     if (err != OK) {
@@ -189,21 +190,21 @@ struct index *search_call_complete(struct search_call *running, struct catalog_e
         index_save(index);
     }
     if (index->state.is_backfilling || index_is_outdated(index) || bucket_is_stale(search))
-        search_call_wait(running);
+        search_call_wait(running, index);
     return search_ok(search) ? index : NULL;
 }
 
 struct index *search_call_open(
     struct search_call *running, struct catalog_entry *entry, uint64_t timeout_ms)
 {
-    uint64_t awaited_ns = running->call->client->reruns.index_awaited_ns;
-    if (timeout_ms != 0 && timeout_ms <= UINT32_MAX) {
-        running->deadline_ns = (awaited_ns != 0 ? awaited_ns : op_clock_ns(running->call->host)) +
-            timeout_ms * MILLISECOND;
+    const struct index_wait *wait = &running->call->client->reruns.index_wait;
+    if (entry != NULL && timeout_ms != 0 && timeout_ms <= UINT32_MAX) {
+        running->deadline_ns = timeout_ms * MILLISECOND +
+            (wait->index == entry->number ? wait->since_ns : op_clock_ns(running->call->host));
     }
     struct index *index = search_call_complete(running, entry);
     int64_t expired_ms = 0;
-    if (index != NULL && !index_prepare_query(index, &expired_ms)) search_call_wait(running);
+    if (index != NULL && !index_prepare_query(index, &expired_ms)) search_call_wait(running, index);
     if (expired_ms != 0) node_note_expired(running->call->node, running->store.range, expired_ms);
     return search_ok(&running->search) ? index : NULL;
 }

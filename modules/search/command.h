@@ -41,7 +41,7 @@ struct index *search_call_complete(struct search_call *running, struct catalog_e
 /* Ends the search and takes its reply back. True: the caller replies with an error. False: it had ended already. */
 bool search_call_end(struct search_call *running);
 /* Ends the search, so that the command runs again when the upkeep of its bucket has made progress. */
-void search_call_wait(struct search_call *running);
+void search_call_wait(struct search_call *running, const struct index *index);
 /* Returns whether the reply has become too long, which ends the search. Call it after each result. */
 bool search_call_overflows(struct search_call *running);
 

@@ -1,3 +1,4 @@
+#include "exec/call/collections.h"
 #include "exec/call/disk_wait.h"
 #include "exec/call/hooks.h"
 #include "modules/search/command.h"
@@ -153,9 +154,11 @@ static void aggregate(struct search_call *running)
     /* a user who may not write the documents must not have them evicted either */
     if (reply.later.size > 0 &&
         !exec_hooks.quota_has_room(call->host, call->bucket, reply.later.size) &&
-        !search_call_may_use(
-            running, &catalog_lookup(&running->catalog, call->argv[1])->prefixes, ACCESS_WRITE))
+        !search_call_may_use(running, &entry->prefixes, ACCESS_WRITE))
         (void)search_refuse(search, "OOM the bucket's quota has no room for the cursor");
+    enum err room = call_admit_written(call, reply.later.size);
+    if (room != OK && search_call_end(running)) call_refuse_no_room(call, room);
+    if (!search_ok(search)) return;
     if (reply.later.size > 0) {
         /* JavaScript and Lua read the id as a double. */
         cursor.id = 1 + op_random(call->host, UINT64_C(1) << 52);

@@ -93,7 +93,7 @@ static void delete_documents(struct search_call *running, struct catalog_entry *
         index->state.documents <= slice_steps(call->host) / STEPS_PER_DOCUMENT;
     if (is_direct && bucket_delete_documents(index, UINT64_MAX)) return;
     if (!is_direct) search_request_purge(call->host, call->bucket, index->number);
-    search_call_wait(running);
+    search_call_wait(running, index);
 }
 
 static void drop(struct search_call *running)

@@ -4,13 +4,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/varint.h"
 #include "modules/search/core/document.h"
 #include "modules/search/core/expression.h"
 #include "types/geohash.h"
 
-/* The records of a document must fit one transaction, also in a small container. An entry is stored twice, and its
- * pages may be half empty. */
-enum { INDEXED_BYTES_MAX = 32 << 20, BYTES_PER_VALUE = 32, COPIES_OF_ENTRY = 4 };
+/* A document's words are one record, and so are its entries and the vectors of a field. The tree of values has each
+ * entry again. */
+enum { INDEXED_BYTES_MAX = VALUE_SIZE_MAX, BYTES_PER_VALUE = 32, COPIES_OF_ENTRY = 2 };
 
 struct reading {
     struct index *index;
@@ -274,31 +275,52 @@ static bool passes_filter(struct index *index, struct bytes key, struct document
 
 /* ---- a document ---- */
 
-/* A flush needs some hundred bytes of memory for each distinct word, and its segment must fit one transaction. Words
- * with the same bit count once. */
-static bool is_too_long_to_flush(const struct reading *reading)
+struct text_size {
+    size_t bytes, stored_bytes; /* lower case may be longer */
+    size_t distinct_words; /* an estimate: words with the same bit count once */
+};
+
+static void measure_words(const struct reading *reading, struct text_size *size)
 {
-    enum { WORDS_MAX = 100'000, BYTES_MAX = 8 << 20, BITS = 1 << 21, STEPS_PER_WORD = 1 };
+    enum { BITS = 1 << 21, STEPS_PER_WORD = 1 };
     const struct extract *extract = reading->extract;
-    size_t bytes = 0, count = 0;
-    for (size_t i = 0; i < extract->contents.count; i++) {
-        if (extract->contents.at[i].field->type == FIELD_TEXT)
-            bytes += extract->contents.at[i].bytes.size + 1;
-    }
-    if (bytes / 2 < WORDS_MAX || bytes > BYTES_MAX) return bytes > BYTES_MAX;
+    struct work_mark mark = work_mark(reading->work);
     uint8_t *seen = work_take_zeroed(reading->work, BITS / 8, 1);
-    uint8_t *word = work_take(reading->work, lower_size_max(bytes));
-    for (size_t i = 0; i < extract->contents.count && count <= WORDS_MAX; i++) {
+    uint8_t *word = work_take(reading->work, lower_size_max(size->bytes));
+    for (size_t i = 0; i < extract->contents.count; i++) {
         struct bytes text = extract->contents.at[i].bytes;
         if (extract->contents.at[i].field->type != FIELD_TEXT) continue;
-        for (size_t size;
-            work_spend(reading->work, STEPS_PER_WORD) && (size = word_next(&text, word)) > 0;) {
-            uint64_t bit = hash64(reading->index->seed, bytes_of(word, size)) % BITS;
-            count += (seen[bit / 8] >> bit % 8 & 1) == 0;
+        for (size_t length;
+            work_spend(reading->work, STEPS_PER_WORD) && (length = word_next(&text, word)) > 0;) {
+            uint64_t bit = hash64(reading->index->seed, bytes_of(word, length)) % BITS;
+            size->stored_bytes += varint_size(length) + length;
+            size->distinct_words += (seen[bit / 8] >> bit % 8 & 1) == 0;
             seen[bit / 8] |= (uint8_t)(1 << bit % 8);
         }
     }
-    return count > WORDS_MAX;
+    work_release(reading->work, mark);
+}
+
+/* Marks a text that is too long for a flush, which needs some hundred bytes of memory for each distinct word, and one
+ * transaction for its segment. False: the document is left out. */
+static bool note_long_text(struct reading *reading)
+{
+    enum { WORDS_MAX = 100'000, BYTES_MAX = 8 << 20 };
+    struct extract *extract = reading->extract;
+    struct text_size size = {};
+    for (size_t i = 0; i < extract->contents.count; i++) {
+        if (extract->contents.at[i].field->type != FIELD_TEXT) continue;
+        reading->field = extract->contents.at[i].field;
+        size.bytes += extract->contents.at[i].bytes.size + 1;
+    }
+    if (size.bytes / 2 < WORDS_MAX) return true;
+    measure_words(reading, &size);
+    if (size.stored_bytes > size.bytes && !fits(reading, size.stored_bytes - size.bytes))
+        return false;
+    if (size.distinct_words <= WORDS_MAX && size.stored_bytes <= BYTES_MAX) return true;
+    extract->has_long_text =
+        add_entry(reading, entry_begin(reading->work, CODE_LONG_TEXT, bytes_of("", 0), false));
+    return extract->has_long_text;
 }
 
 struct extract extract_document(struct index *index, struct bytes key)
@@ -315,10 +337,7 @@ struct extract extract_document(struct index *index, struct bytes key)
         reading.field = &schema->fields.at[i];
         is_in = (reading.field->flags & FIELD_NOINDEX) != 0 || read_field(&reading, &document);
     }
-    if (is_in && is_too_long_to_flush(&reading)) {
-        extract.has_long_text = is_in =
-            add_entry(&reading, entry_begin(reading.work, CODE_LONG_TEXT, bytes_of("", 0), false));
-    }
+    is_in = is_in && note_long_text(&reading);
     extract.expires_ms[EXPIRY_OF_FIELD] = collection_next_expiry(document.collection);
     extract.expires_ms[EXPIRY_OF_KEY] = is_in ? document.expires_ms : 0;
     extract.is_left_out = !is_in;

@@ -97,8 +97,7 @@ struct cell hit_get_sortable(struct hit *hit, struct bytes name)
 {
     const struct field *field = schema_find(&hit->index->schema, name);
     struct cell cell = hit_get(hit, name);
-    if (field != NULL && cell.kind == CELL_TEXT &&
-        (field->flags & (FIELD_SORTABLE | FIELD_UNF)) == FIELD_SORTABLE)
+    if (cell.kind == CELL_TEXT && field_sorts_in_lower_case(field))
         cell.text = text_lower(hit->index->search->scratch, cell.text);
     return cell;
 }

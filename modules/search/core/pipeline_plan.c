@@ -203,7 +203,8 @@ static uint32_t find_column(const struct binder *binder, struct bytes name)
     const struct columns *columns = binder->columns;
     uint32_t i = 0;
     while (i < columns->count &&
-        (columns->at[i].source == FROM_JSON_VALUES || !bytes_equal(columns->at[i].name, name)))
+        (columns->at[i].source == FROM_JSON_VALUES || columns->at[i].is_hidden ||
+            !bytes_equal(columns->at[i].name, name)))
         i++;
     (void)search_spend(binder->pipeline->search, 1 + i / 8);
     return i;
@@ -258,6 +259,16 @@ static uint32_t bind_values(struct binder *binder, struct bytes name)
     return add_column(binder, column);
 }
 
+/* Earlier steps may have used the field in lower case, but a LOAD gives it as the document has it. */
+static void hide_lower_case(struct binder *binder, struct bytes name)
+{
+    uint32_t found = find_column(binder, name);
+    if (found == binder->columns->count) return;
+    struct column *column = &binder->columns->at[found];
+    column->is_hidden = column->source == FROM_SORTABLE && !column->is_assigned &&
+        field_sorts_in_lower_case(schema_find(&binder->index->schema, name));
+}
+
 static void bind_load(struct binder *binder, struct arguments loaded)
 {
     if (binder->is_grouped)
@@ -265,6 +276,7 @@ static void bind_load(struct binder *binder, struct arguments loaded)
     while (arguments_left(&loaded)) {
         struct bytes path = without_at(arguments_text(&loaded, "LOAD"));
         struct bytes name = arguments_accept(&loaded, "as") ? arguments_text(&loaded, "AS") : path;
+        hide_lower_case(binder, name);
         name_column(binder, name, path, FROM_PROPERTY);
     }
 }

@@ -144,7 +144,7 @@ static void emit(struct run *run, struct row *row)
     struct named_cell *cells = work_take(run->search->scratch, (columns + fields) * sizeof *cells);
     if (cells == NULL) return;
     for (uint32_t i = 0; i < columns; i++) {
-        if (row_cell(row, i)->kind != CELL_ABSENT)
+        if (!row->columns->at[i].is_hidden && row_cell(row, i)->kind != CELL_ABSENT)
             cells[count++] = (struct named_cell){row->columns->at[i].name, row->cells[i]};
     }
     for (size_t i = 0, named = count; i < fields && search_spend(run->search, 1 + named / 8); i++) {

@@ -76,4 +76,10 @@ const struct field *schema_find(const struct schema *schema, struct bytes name);
 /* Returns the position of the first prefix that the key has, or their count. */
 size_t schema_first_prefix(const struct schema *schema, struct bytes key);
 
+/* `field` may be NULL. */
+static inline bool field_sorts_in_lower_case(const struct field *field)
+{
+    return field != NULL && (field->flags & (FIELD_SORTABLE | FIELD_UNF)) == FIELD_SORTABLE;
+}
+
 #endif

@@ -46,6 +46,27 @@ def test_long_texts_are_found() -> None:
         stop_and_verify(node)
 
 
+def test_texts_at_the_limit_end_no_backfill() -> None:
+    limit = 16 << 20
+    word = "x" * 199 + " "  # its size takes two bytes in the index
+    texts = {"fits": word * (limit // 202), "grows": word * (limit // 200 - 1),
+             "lower": "\u023a " * (limit // 3 - 100), "over": "y" * limit}
+    with Node() as node, node.client() as client:
+        client.must_all([("HSET", key, "t", text) for key, text in texts.items()])
+        client.must("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        check(found(client, "*") == found(client, "xx*") == [b"fits"])
+        errors = pairs(pairs(client.must("FT.INFO", "i"))["Index Errors"])
+        check(errors["indexing failures"] == 3 and "limited to" in errors["last indexing error"], errors)
+
+
+def test_load_gives_the_case_of_the_document() -> None:
+    with Node() as node, node.client() as client:
+        client.must("FT.CREATE", "i", "SCHEMA", "t", "TEXT", "SORTABLE")
+        client.must_all([("HSET", "one", "t", "Zed"), ("HSET", "two", "t", "abe")])
+        rows = client.must(*"FT.AGGREGATE i * SORTBY 1 @t LOAD 1 @t".split())[1:]
+        check(rows == [[b"t", b"abe"], [b"t", b"Zed"]], rows)
+
+
 def test_drop_deletes_what_a_search_finds_when_a_field_has_just_expired() -> None:
     script = """
         redis.call('HSET', 'healed', 'n', 'bad', 'g', 'x')
