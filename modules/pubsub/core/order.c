@@ -316,6 +316,20 @@ static bool is_overdue(struct pubsub *pubsub, struct link *link)
     return now_ns - link->stalled_ns >= patience_ns;
 }
 
+/* Returns the link that waits for the earliest term of the range that `overdue` waits for. Its wait is given up first:
+ * the messages behind it are here already, and would otherwise count as late. */
+static const struct link *first_waiting(struct pubsub *pubsub, const struct link *overdue)
+{
+    const struct link *first = overdue;
+    for (size_t i = 0; i < pubsub->links.count && overdue->awaited.range != 0; i++) {
+        const struct link *link = pubsub->links.at[i];
+        if (link->stalled_ns != 0 && link->awaited.range == first->awaited.range &&
+            link->awaited.epoch < first->awaited.epoch && !has_reached(pubsub, link->awaited))
+            first = link;
+    }
+    return first;
+}
+
 void order_turn(struct pubsub *pubsub)
 {
     pubsub->is_in_turn = true;
@@ -324,7 +338,7 @@ void order_turn(struct pubsub *pubsub)
         struct link *link = pubsub->links.at[i];
         while (link->stalled_ns != 0 && !has_reached(pubsub, link->awaited) &&
             is_overdue(pubsub, link))
-            give_up_waiting(pubsub, link);
+            give_up_waiting(pubsub, first_waiting(pubsub, link));
     }
     pubsub->is_in_turn = false;
 }
