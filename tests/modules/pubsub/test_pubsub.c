@@ -555,6 +555,20 @@ Test(pubsub, a_message_of_an_old_leader_that_comes_too_late_is_reported_as_a_gap
     cr_assert_eq(one->got[0], 4);
 }
 
+Test(pubsub, terms_without_messages_make_no_queued_message_late)
+{
+    begin_first_term();
+    pubsub_pass(one->pubsub, position_of(one, 1, PUBSUB_TERM_END));
+    publish_at(two, ORDER_ONLY, position_of(two, 6, 4));
+    turns(50);
+    for (uint64_t count = 2, term = 3; count <= 3; count++, term += 2) {
+        publish_at(one, ORDER_ONLY, position_of(one, term, count));
+        pubsub_pass(one->pubsub, position_of(one, term, PUBSUB_TERM_END));
+    }
+    turns(2500);
+    cr_assert(three->got[0] == 4 && three->gaps == 0);
+}
+
 Test(pubsub, a_plain_message_that_a_script_s_has_overtaken_is_reported_as_a_gap)
 {
     begin_first_term();
