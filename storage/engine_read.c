@@ -189,6 +189,7 @@ struct engine_cursor {
     struct memtable_entry entry[LAYERS];
     enum unpack unpacks;
     uint16_t range;
+    uint16_t last_bucket; /* the store may lack the keys of later ones: see struct kv_skim */
     bool cleared; /* some layer in memory has cleared a bucket of the range */
     enum err store_error; /* for the store's current key: OK, ERR_CORRUPT, or ERR_AGAIN if it is deleted */
 };
@@ -222,12 +223,14 @@ static void advance_layer(struct engine_cursor *cursor, int layer, enum err *err
 static enum err open_cursor(struct engine *engine, uint16_t range, struct bytes from, bool after,
     bool is_for_bucket, const struct engine_keys *keys, struct engine_cursor **cursor_out)
 {
+    ASSERT_IF(is_for_bucket, from.size >= sizeof(uint16_t));
     TRY(engine_reading(engine));
     TRY(memtable_order(engine->active.memtable));
     struct engine_cursor *cursor = calloc(1, sizeof *cursor);
     if (cursor == NULL) return ERR_NOMEM;
     cursor->engine = engine;
     cursor->range = range;
+    cursor->last_bucket = is_for_bucket ? load_u16_be(from.at) : UINT16_MAX;
     const struct memtable *memtables[STORE] = {engine->active.memtable, engine->sealed.memtable};
     for (int layer = 0; layer < STORE; layer++) {
         if (memtables[layer] == NULL) continue;
@@ -353,6 +356,9 @@ static enum err next_of_layers(
         int winner = choose(cursor);
         if (winner < 0) return ERR_NOT_FOUND;
         const struct memtable_entry *entry = &cursor->entry[winner];
+        /* a stored key may be damaged, and so only seem to be of a later bucket */
+        if (winner != STORE && load_u16_be(entry->key.at) > cursor->last_bucket)
+            return ERR_NOT_FOUND;
         bool is_hidden = hidden(cursor, winner, entry->key);
         if (is_hidden && winner == STORE && cursor->store_error != ERR_CORRUPT)
             TRY(skip_stored_bucket(cursor));
