@@ -289,5 +289,17 @@ def test_an_upgrade_makes_no_run_until_all_nodes_can_read_it() -> None:
             stop_and_verify(node)
 
 
+def test_a_scan_ends_before_the_renewed_keys_of_another_database() -> None:
+    with Node(args=(*MEMORY, "--ranges", "1", "--initial-layout", "spread")) as node, node.client() as first, node.client() as second:
+        second.must("SELECT", 1)
+        keys = with_runs(second)
+        second.must("SET", "a", "x" * SIZE)
+        first.must("SET", "only", "one")
+        keys.scatter_until(second, "sorted_runs")
+        keys.scatter_until(second, "sorted_runs")
+        second.must("EXPIRE", "a", 9000)
+        check(first.must("KEYS", "*") == [b"only"])
+
+
 if __name__ == "__main__":
     main()
