@@ -272,3 +272,23 @@ Test(announce, a_replica_that_is_filled_again_does_not_go_back_to_older_buckets)
     meta->applied = applied;
     cr_assert_eq(world.node->buckets.closings, 7);
 }
+
+Test(announce, a_member_without_range_0_asks_for_the_table_while_its_failure_detector_is_slow)
+{
+    begin_as_leader(false);
+    run(1500);
+    struct node_membership *membership = &world.node->membership;
+    struct group *meta = world.node->host.groups[META_RANGE];
+    meta->raft.config.voter_count = 0;
+    peer_of(world.node, SELF_LEADS)->addressed = false;
+    membership->informed[0] = 2;
+    membership->informed_count = 1;
+    membership->asked_ns = 0;
+    membership->swim.health = 0;
+    table_copy_tick(world.node);
+    cr_assert_eq(membership->asked_ns, 0);
+    membership->swim.health = 1;
+    table_copy_tick(world.node);
+    cr_assert_neq(membership->asked_ns, 0);
+    meta->raft.config.voter_count = 1;
+}
