@@ -84,30 +84,33 @@ endif()
 # long. Tests link the plain code of the same objects, which lets them put functions of their own in front.
 if(DURAMEN_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set(way base/buffer base/bytes base/crc32c base/hash base/histogram base/list base/table wal/record wal/wal storage/effect
-    storage/engine storage/engine_patch storage/engine_prefetch storage/engine_read storage/key_index storage/kv_lmdb
-    storage/kv_value storage/memtable storage/memtable_arena storage/memtable_tree storage/orphans storage/patch storage/row_cache
-    types/collection/collection types/collection/hints types/collection/tree_write cluster/node/whole_values
-    types/collection/page types/collection/parts types/collection/stream types/collection/tree types/collection/work resp/answer
-    resp/resp resp/resp_queue cluster/map/map cluster/node/bucket cluster/node/numbers cluster/node/queue cluster/node/read
-    cluster/node/clock cluster/node/long_command cluster/node/serves cluster/node/slots cluster/node/together cluster/node/txn cluster/node/txn_patch cluster/node/view
-    cluster/node/read_index cluster/node/read_ticket cluster/node/txn_admit cluster/node/txn_commit cluster/node/txn_effects cluster/node/txn_usage
-    cluster/raft/raft cluster/raft/raft_log cluster/replica/cache cluster/replica/copies cluster/replica/entries
-    cluster/replica/group cluster/replica/group_check cluster/replica/health cluster/replica/host cluster/replica/pending
-    cluster/replica/log cluster/replica/ticket exec/call/call exec/call/collections exec/call/cursor exec/call/host
-    exec/call/crossings exec/call/disk_wait exec/dispatch/prefetch exec/call/leaf_hints cluster/node/affinity
-    exec/call/mode exec/call/part_store exec/call/reply exec/call/run exec/call/strings exec/call/table exec/call/waiter exec/dispatch/dispatch
-    exec/dispatch/execute exec/dispatch/follower_read exec/dispatch/locate exec/dispatch/pipeline exec/dispatch/route exec/dispatch/series exec/wire/wire
-    commands/hash commands/increment commands/list commands/string commands/zset
-    commands/elements commands/keyspace commands/zset_combine resp/glob server/core/clients server/core/share
-    server/observe/buckets server/redis/batch server/redis/conn server/redis/operations server/redis/session
+    storage/engine/engine storage/engine/engine_patch storage/engine/engine_prefetch storage/engine/engine_read
+    storage/memtable/key_index storage/lmdb/kv_lmdb storage/kv/kv_value storage/memtable/memtable storage/memtable/memtable_arena
+    storage/memtable/memtable_tree storage/orphans storage/patch storage/memtable/row_cache types/collection/collection
+    types/collection/hints types/collection/tree_write cluster/node/backup/whole_values types/collection/page
+    types/collection/parts types/collection/stream types/collection/tree types/collection/work resp/answer resp/resp
+    resp/resp_queue cluster/map/map cluster/node/buckets/bucket cluster/node/buckets/numbers cluster/node/rpc/queue
+    cluster/node/read/read cluster/node/clock cluster/node/long_command cluster/node/serves cluster/node/buckets/slots
+    cluster/node/buckets/together cluster/node/txn/txn cluster/node/txn/txn_patch cluster/node/view cluster/node/read/read_index
+    cluster/node/read/read_ticket cluster/node/txn/txn_admit cluster/node/txn/txn_commit cluster/node/txn/txn_effects
+    cluster/node/txn/txn_usage cluster/raft/raft cluster/raft/raft_log cluster/replica/cache cluster/replica/copies
+    cluster/replica/entries cluster/replica/group cluster/replica/group_check cluster/replica/health cluster/replica/host
+    cluster/replica/pending cluster/replica/log cluster/replica/ticket exec/call/call exec/call/collections exec/call/cursor
+    exec/call/host exec/call/crossings exec/call/disk_wait exec/dispatch/prefetch exec/call/leaf_hints
+    cluster/node/placement/affinity exec/call/mode exec/call/part_store exec/call/reply exec/call/run exec/call/strings
+    exec/call/table exec/call/waiter exec/dispatch/dispatch exec/dispatch/execute exec/dispatch/follower_read exec/dispatch/locate
+    exec/dispatch/pipeline exec/dispatch/route exec/dispatch/series exec/wire/wire commands/hash commands/increment commands/list
+    commands/string commands/zset commands/elements commands/keyspace commands/zset_combine resp/glob server/core/clients
+    server/core/share server/observe/buckets server/redis/batch server/redis/conn server/redis/operations server/redis/session
     server/redis/session_input server/redis/session_memory server/redis/session_output)
   # A build with a profile also takes the time for the less common commands.
   if(DURAMEN_PROFILE)
-    list(APPEND way types/collection/order types/collection/paged_string types/collection/stream_form types/collection/stream_group
-      types/collection/sweep types/rdb/packed types/rdb/read types/rdb/reader types/rdb/write types/rdb/writer storage/expiry_heap
-      cluster/node/use_record exec/call/encoding exec/call/score exec/call/watch exec/dispatch/block commands/bitmap
-      commands/collection_scan commands/expire commands/expiry commands/field_expiry commands/key commands/set commands/stream
-      commands/stream_group commands/stream_pending commands/stream_read commands/stream_write commands/zset_range)
+    list(APPEND way types/collection/order types/collection/paged_string types/collection/stream_form
+      types/collection/stream_group types/collection/sweep types/rdb/packed types/rdb/read types/rdb/reader types/rdb/write
+      types/rdb/writer storage/memtable/expiry_heap cluster/node/buckets/use_record exec/call/encoding exec/call/score
+      exec/call/watch exec/dispatch/block commands/bitmap commands/collection_scan commands/expire commands/expiry
+      commands/field_expiry commands/key commands/set commands/stream commands/stream_group commands/stream_pending
+      commands/stream_read commands/stream_write commands/zset_range)
   endif()
   list(TRANSFORM way APPEND .c)
   set(folders base wal storage types resp cluster exec commands server)

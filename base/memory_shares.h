@@ -59,7 +59,7 @@ struct client_shares {
     uint64_t read_ahead; /* below: it reads the input behind a blocking command */
     uint64_t unpaced; /* below: it reads input at full speed again */
     uint64_t paced; /* above: large commands are received in the order of the pool's queue */
-    uint64_t pool; /* above: large commands and replies wait (cluster/node/client_pool.h) */
+    uint64_t pool; /* above: large commands and replies wait (cluster/node/rpc/client_pool.h) */
     uint64_t total; /* above: clients that hold more than their allowance are refused */
 
     /* Beside `total`: */

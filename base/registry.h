@@ -79,7 +79,7 @@ enum { REGISTRY_RECORDS(REGISTRY_KIND, REGISTRY_KIND) };
 #define NUMBERS_GENERATION_KEY "generation" /* the generation of bucket ids that the range's keys have */
 #define NUMBERS_CLOSINGS_KEY "closings" /* the newest layout clock that the range has acted on */
 #define NUMBERS_FENCE_PREFIX "fence/" /* and a u16 bucket: node_regroup_fence_index() */
-#define NUMBERS_WHOLE_PREFIX "whole/" /* and a u16 bucket, and a key prefix: cluster/node/whole_values.c */
+#define NUMBERS_WHOLE_PREFIX "whole/" /* and a u16 bucket, and a key prefix: cluster/node/backup/whole_values.c */
 #define NUMBERS_LEVEL_KEY "level" /* the highest protocol level that the range's values have needed */
 
 /* ---- types of values ---- */
@@ -178,7 +178,7 @@ REGISTRY_META_KEYS(REGISTRY_KEY, REGISTRY_PREFIX)
     ONE(WIRE_MOVED_REPLY, 36) \
     ONE(WIRE_WORKING, 37) /* the sender is at a long command or transfer: cluster/node/keepalive.c */ \
     ONE(WIRE_KILL, 38) /* SCRIPT KILL */ \
-    ONE(WIRE_READ_INDEX, 39) /* a follower asks how far the leader has applied: cluster/node/read_index.c */ \
+    ONE(WIRE_READ_INDEX, 39) /* a follower asks how far the leader has applied: cluster/node/read/read_index.c */ \
     ONE(WIRE_READ_INDEX_REPLY, 40)
 
 enum wire_type { REGISTRY_WIRE_TYPES(REGISTRY_ONE) WIRE_TYPES };

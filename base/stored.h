@@ -34,12 +34,12 @@ enum on_regroup {
     ON_REGROUP_STAY,
     ON_REGROUP_MOVE, /* has staged numbers. Keys of a hidden kind must begin with a collection's id */
     ON_REGROUP_SHARE, /* every target range gets a copy */
-    ON_REGROUP_RECOUNT, /* cluster/node/usage.c derives it again from the moved records */
+    ON_REGROUP_RECOUNT, /* cluster/node/buckets/usage.c derives it again from the moved records */
 };
 enum on_flush {
     ON_FLUSH_KEEP,
     ON_FLUSH_CLEAR,
-    ON_FLUSH_RECOUNT, /* cluster/node/use_record.c subtracts the cleared records */
+    ON_FLUSH_RECOUNT, /* cluster/node/buckets/use_record.c subtracts the cleared records */
 };
 enum on_export {
     ON_EXPORT_SKIP,

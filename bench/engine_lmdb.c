@@ -7,7 +7,7 @@
 
 /* LMDB by itself, one tree: what the engine's bottom store could do at best, and what one synced
  * transaction per put costs. This is the second source that includes lmdb.h, on purpose: it measures the
- * library, not our use of it, so it must not go through storage/kv.h. Flags are the ones the bottom store
+ * library, not our use of it, so it must not go through storage/kv/kv.h. Flags are the ones the bottom store
  * uses. */
 
 enum {

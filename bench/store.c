@@ -13,9 +13,9 @@
 #include "base/logger.h"
 #include "base/thread.h"
 #include "cluster/node/node.h"
-#include "cluster/node/read.h"
-#include "cluster/node/txn.h"
-#include "storage/folder.h"
+#include "cluster/node/read/read.h"
+#include "cluster/node/txn/txn.h"
+#include "storage/folder/folder.h"
 
 /* One lock around a single node: whoever holds it is the node's one thread. Who puts proposes under it, starts
  * a log write if none is under way, and sleeps. The log's thread, when a write is done, takes the lock, has the node

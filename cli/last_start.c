@@ -7,7 +7,7 @@
 
 #include "base/logger.h"
 #include "cli/common/cli.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* An address is remembered together with all that guarded it, or the start is refused: a password by the path of its
  * file, and otherwise only as the fact that there was one.

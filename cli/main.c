@@ -15,7 +15,7 @@
 #include "exec/call/command.h"
 #include "server/server.h"
 #include "sim/sim.h"
-#include "storage/lmdb_version.h"
+#include "storage/lmdb/lmdb_version.h"
 
 /* The program: finds the subcommand and hands over. */
 

@@ -23,7 +23,7 @@
 #include "server/peer.h"
 #include "server/security/secret_file.h"
 #include "server/server.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* serve and config: the commands that take all settings. */
 

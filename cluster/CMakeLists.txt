@@ -12,11 +12,23 @@ layer(cluster_replica
     replica/outgoing.c replica/pace.c replica/moves.c replica/throttle.c replica/incoming.c replica/repair.c
   USES cluster_map cluster_raft cluster_message storage)
 layer(cluster_node
-  SOURCES node/node.c node/clock.c node/stall.c node/keepalive.c node/long_command.c node/affinity.c
-    node/node_check.c node/peer.c node/view.c node/serves.c node/expiry.c node/read_ticket.c node/read_index.c
-    node/orphaned_pages.c node/txn.c node/txn_admit.c node/txn_commit.c node/txn_compact.c node/txn_copies.c node/txn_gc.c node/txn_effects.c
-    node/txn_marks.c node/txn_patch.c node/txn_usage.c
-    node/read.c node/bucket.c node/numbers.c node/slots.c node/together.c node/regroup.c node/staging.c node/tuning.c node/use_record.c node/use_check.c node/usage.c node/request.c node/request_evaluate.c node/request_holders.c node/request_wake.c node/offer.c node/client_pool.c node/backpressure.c node/receipt.c node/queue.c node/stay.c node/stay_origin.c node/routing.c node/receive.c node/membership.c node/duties.c node/level.c node/level_use.c node/admin.c
-    node/announce.c node/join.c node/starts.c node/moved.c node/detector.c node/reports.c node/survey.c node/loads.c node/placement.c node/moving.c node/digest.c node/table_copy.c node/users.c node/reconciling.c node/mend.c node/backup.c node/backup_share.c node/backup_talk.c node/salvage.c node/last_backup.c node/master.c node/master_record.c node/past.c
-    node/whole_values.c
+  SOURCES
+    node/backpressure.c node/clock.c node/expiry.c node/keepalive.c node/level.c node/level_use.c node/long_command.c
+    node/mend.c node/node.c node/node_check.c node/orphaned_pages.c node/peer.c node/receive.c node/serves.c
+    node/stall.c node/tuning.c node/view.c
+    node/backup/backup.c node/backup/backup_share.c node/backup/backup_talk.c node/backup/last_backup.c
+    node/backup/past.c node/backup/salvage.c node/backup/whole_values.c
+    node/buckets/bucket.c node/buckets/numbers.c node/buckets/regroup.c node/buckets/slots.c node/buckets/staging.c
+    node/buckets/together.c node/buckets/usage.c node/buckets/use_check.c node/buckets/use_record.c
+    node/membership/admin.c node/membership/announce.c node/membership/detector.c node/membership/duties.c
+    node/membership/join.c node/membership/master.c node/membership/master_record.c node/membership/membership.c
+    node/membership/moved.c node/membership/starts.c node/membership/table_copy.c node/membership/users.c
+    node/placement/affinity.c node/placement/digest.c node/placement/loads.c node/placement/moving.c
+    node/placement/placement.c node/placement/reconciling.c node/placement/reports.c node/placement/survey.c
+    node/read/read.c node/read/read_index.c node/read/read_ticket.c
+    node/rpc/client_pool.c node/rpc/offer.c node/rpc/queue.c node/rpc/receipt.c node/rpc/request.c
+    node/rpc/request_evaluate.c node/rpc/request_holders.c node/rpc/request_wake.c node/rpc/routing.c node/rpc/stay.c
+    node/rpc/stay_origin.c
+    node/txn/txn.c node/txn/txn_admit.c node/txn/txn_commit.c node/txn/txn_compact.c node/txn/txn_copies.c
+    node/txn/txn_effects.c node/txn/txn_gc.c node/txn/txn_marks.c node/txn/txn_patch.c node/txn/txn_usage.c
   USES cluster_replica cluster_map cluster_raft cluster_ring cluster_swim cluster_message storage storage_archive)

@@ -11,7 +11,7 @@
 #include "base/logger.h"
 #include "server/core/tls.h"
 #include "server/peer.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* "host:port" or "[v6]:port", with all addresses that a name has. Exit code: a name that is not known may be so later,
  * when the network is there. */

@@ -2,7 +2,7 @@
 #define SERVER_OPENING_H
 
 #include "base/thread.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* The time in which the data is opened: it may take long, and it may end the process.
  *

@@ -10,7 +10,7 @@
 #include "base/logger.h"
 #include "base/text.h"
 #include "cluster/net/nng.h"
-#include "cluster/node/join.h"
+#include "cluster/node/membership/join.h"
 #include "server/address.h"
 #include "server/core/tls.h"
 #include "server/rejoin.h"

@@ -4,7 +4,7 @@
 #include "base/output.h"
 #include "cluster/map/members.h"
 #include "server/core/server.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* The way to the other nodes: the network, and how a new folder becomes a member's. Failures are told to the operator
  * in one sentence; what is returned is the process's exit code, 0 to go on. */

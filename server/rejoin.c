@@ -13,7 +13,7 @@
 #include "base/hash.h"
 #include "base/logger.h"
 #include "cluster/node/level.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "server/peer.h"
 
 enum { POLL_MS = 10, IMPATIENT_S = 5, PATH_SIZE = 4200 };

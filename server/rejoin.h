@@ -1,9 +1,9 @@
 #ifndef SERVER_REJOIN_H
 #define SERVER_REJOIN_H
 
-#include "cluster/node/join.h"
+#include "cluster/node/membership/join.h"
 #include "server/core/server.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* A member whose data is damaged comes back by itself: its peers have everything. It must not go on
  * under its number, since it may have promised what it no longer knows; so it asks the cluster for

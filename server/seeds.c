@@ -9,7 +9,7 @@
 #include "base/logger.h"
 #include "base/text.h"
 #include "cluster/net/nng.h"
-#include "cluster/node/join.h"
+#include "cluster/node/membership/join.h"
 #include "server/peer.h"
 #include "server/rejoin.h"
 #include "server/wal_ends.h"

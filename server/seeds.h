@@ -2,7 +2,7 @@
 #define SERVER_SEEDS_H
 
 #include "server/core/server.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* Checks the addresses of --join when the data directory is member `number` already, or becomes it after a restore.
  * They are only hints where the others may be, but must be of the same cluster. Queries them for a moment. False: none

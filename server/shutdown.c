@@ -17,7 +17,7 @@
 #include "server/reload.h"
 #include "server/tls_ports.h"
 #include "server/unix_socket.h"
-#include "storage/cut_off.h"
+#include "storage/folder/cut_off.h"
 
 /* Signals come through a descriptor that the loop watches, so they need no global state. The first
  * SIGTERM or SIGINT stops accepting, hands over what this node leads while it still answers, then stops parsing, sends

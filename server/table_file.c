@@ -11,8 +11,8 @@
 #include "base/file.h"
 #include "base/logger.h"
 #include "base/thread.h"
-#include "cluster/node/membership.h"
-#include "storage/folder.h"
+#include "cluster/node/membership/membership.h"
+#include "storage/folder/folder.h"
 
 /* u64 CRC-32C of the cluster's id and the copy | the copy, as in WIRE_TABLE. The file is replaced as a whole. */
 

@@ -14,9 +14,9 @@
 #include "base/hash.h"
 #include "base/thread.h"
 #include "cluster/map/members.h"
-#include "cluster/node/moved.h"
+#include "cluster/node/membership/moved.h"
 #include "server/peer.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* u32 size | u32 CRC-32C | address | for each member: u16 number, u64 start, u64 LSN.
  *

@@ -3,9 +3,9 @@
 
 #include "server/core/server.h"
 
-/* The data directory's file `wal-ends` keeps what cluster/node/moved.h needs across restarts: this node's last peer
- * address, and how far each peer's WAL was durable. Without the file an older copy may go unnoticed; nothing else
- * depends on it. */
+/* The data directory's file `wal-ends` keeps what cluster/node/membership/moved.h needs across restarts: this node's
+ * last peer address, and how far each peer's WAL was durable. Without the file an older copy may go unnoticed; nothing
+ * else depends on it. */
 
 /* Reads the file, once the data directory and the peer port are open. Returns an exit code. */
 int wal_ends_open(struct server *server);

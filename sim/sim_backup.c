@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
 #include "sim/sim_door.h"
 #include "sim/sim_log_backup.h"
 #include "storage/archive/backup.h"

@@ -5,9 +5,9 @@
 
 #include "base/buffer.h"
 #include "base/hash.h"
-#include "cluster/node/bucket.h"
-#include "cluster/node/read.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/read/read.h"
+#include "cluster/node/txn/txn.h"
 
 void sim_violation(struct sim_client *client, const char *format, ...)
 {

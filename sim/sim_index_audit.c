@@ -1,6 +1,6 @@
 #include "sim/sim_index_audit.h"
 
-#include "cluster/node/regroup.h"
+#include "cluster/node/buckets/regroup.h"
 #include "modules/search/core/segments.h"
 #include "modules/search/store.h"
 #include "sim/sim_actor.h"

@@ -8,10 +8,10 @@
 #include "base/hash.h"
 #include "base/prng.h"
 #include "sim/sim_kv_internal.h"
-#include "storage/compression.h"
-#include "storage/engine_meta.h"
-#include "storage/expiry_journal.h"
-#include "storage/marker.h"
+#include "storage/kv/compression.h"
+#include "storage/kv/engine_meta.h"
+#include "storage/kv/expiry_journal.h"
+#include "storage/kv/marker.h"
 
 /* All databases of a store are one ordered map (sim_map.h); a key there starts with the number of its database. A
  * snapshot is one reference to a root, and a transaction is a root of its own that replaces the store's at commit. */

@@ -2,7 +2,7 @@
 #define SIM_SIM_KV_H
 
 #include "base/prng.h"
-#include "storage/kv.h"
+#include "storage/kv/kv.h"
 
 /* The bottom store in memory, for the simulator and for tests: the same contract as kv_lmdb (one
  * suite runs on both), plus faults. A store lives in a world under a name, so that it survives

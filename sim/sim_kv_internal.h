@@ -3,8 +3,8 @@
 
 #include "base/check.h"
 #include "sim/sim_map.h"
-#include "storage/compression.h"
 #include "storage/effect.h"
+#include "storage/kv/compression.h"
 
 /* How the simulated store names its entries in the map. */
 

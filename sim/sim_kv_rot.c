@@ -1,7 +1,7 @@
 #include "base/prng.h"
 #include "sim/sim_kv.h"
 #include "sim/sim_kv_internal.h"
-#include "storage/run.h"
+#include "storage/runs/run.h"
 
 /* Flips bits in the values of a simulated store. */
 

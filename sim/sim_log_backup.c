@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
 #include "modules/restore/log_fetch.h"
 #include "storage/archive/backup.h"
 

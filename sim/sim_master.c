@@ -1,6 +1,6 @@
 #include <stdio.h>
 
-#include "cluster/node/master.h"
+#include "cluster/node/membership/master.h"
 #include "sim/sim_cluster_internal.h"
 
 /* What the Sentinels name, checked in every turn of every scenario:

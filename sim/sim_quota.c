@@ -1,7 +1,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/node/usage.h"
+#include "cluster/node/buckets/usage.h"
 #include "modules/quota/quota.h"
 #include "sim/sim_actor.h"
 

@@ -1,8 +1,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/regroup.h"
 #include "sim/sim_actor.h"
 #include "sim/sim_command.h"
 

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
 #include "exec/dispatch/bucket_request.h"
 #include "modules/buckets/layout.h"
 #include "modules/restore/fill_source.h"

@@ -4,9 +4,9 @@
 #include "base/stored.h"
 #include "cluster/node/chore.h"
 #include "sim/sim_kv.h"
-#include "storage/kv_check.h"
-#include "storage/kv_runs.h"
-#include "storage/marking.h"
+#include "storage/engine/kv_check.h"
+#include "storage/kv/marking.h"
+#include "storage/runs/kv_runs.h"
 
 static uint64_t digest_of(struct bytes key, const struct value *value)
 {
@@ -90,7 +90,7 @@ void sim_verify_store(struct sim_client *client, struct engine *engine, uint32_t
 }
 
 /* Returns the client's key that has pages or a chore because of this record. Its `at` is NULL if there is none. This
- * does not ask storage/marker.h, whose rule it checks. */
+ * does not ask storage/kv/marker.h, whose rule it checks. */
 static struct bytes owner_of(struct bytes key, const struct value *value)
 {
     uint16_t kind = stored_decode_key(key).kind;

@@ -3,7 +3,7 @@
 
 #include "base/buffer.h"
 #include "sim/sim_client.h"
-#include "storage/image.h"
+#include "storage/engine/image.h"
 
 /* Checks of a single node's store that no client can make. */
 

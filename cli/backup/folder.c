@@ -14,7 +14,7 @@
 #include "cli/common/result.h"
 #include "modules/restore/structure.h"
 #include "server/config/paths.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* The commands that work on files while no node runs on them: restore and verify. */
 

@@ -95,7 +95,7 @@ enum layout_wish { LAYOUT_AUTO, LAYOUT_SPREAD, LAYOUT_TOGETHER, LAYOUT_WISHES };
 enum regroup_failure { REGROUP_NO_FAILURE, REGROUP_TOO_LARGE, REGROUP_NO_ROOM, REGROUP_FAILURES };
 enum { SLOT_SPREAD = 0xffff }; /* instead of a slot: each key has its own */
 
-/* What regrouping (cluster/node/regroup.h) has done to a bucket, and is doing. */
+/* What regrouping (cluster/node/buckets/regroup.h) has done to a bucket, and is doing. */
 struct bucket_layout {
     uint8_t wish; /* enum layout_wish */
     uint8_t failure; /* enum regroup_failure: why the last attempt was given up */
@@ -161,7 +161,7 @@ static inline bool bucket_has_initial_layout(const struct bucket_settings *setti
 struct bucket_record {
     uint16_t id;
     struct bucket_settings settings;
-    uint32_t closing; /* the id of its freeze (cluster/node/together.c); 0: the bucket is open */
+    uint32_t closing; /* the id of its freeze (cluster/node/buckets/together.c); 0: the bucket is open */
 };
 
 /* Returns the size. Uses the shortest form that fits, because older programs know only the short forms. */

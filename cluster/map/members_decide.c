@@ -42,9 +42,9 @@ static bool looks_alive(struct members_alive alive, uint16_t number)
 /* ---- would a range lose its majority ---- */
 
 /* Without `victim`. Of a dead one nothing can be moved: whether the others have all of it is known by range, and the
- * caller's to ask (cluster/node/reports.c). What a live one holds goes elsewhere, and even the range with the worst
- * luck, the one whose replicas are the dead ones as far as they go, must have a majority then. Where every node has
- * every range the groups as they are need a majority to change at all. */
+ * caller's to ask (cluster/node/placement/reports.c). What a live one holds goes elsewhere, and even the range with the
+ * worst luck, the one whose replicas are the dead ones as far as they go, must have a majority then. Where every node
+ * has every range the groups as they are need a majority to change at all. */
 static bool keeps_majorities(const struct members *members, const struct member *victim,
     struct members_alive alive, struct members_decision *decision)
 {

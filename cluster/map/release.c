@@ -2,7 +2,8 @@
 
 /* Protocols:
  *   1  0.2.0
- *   2  0.3.0: numbers of buckets are given out again (cluster/node/numbers.c); a cluster of several nodes is restored
+ *   2  0.3.0: numbers of buckets are given out again (cluster/node/buckets/numbers.c); a cluster of several
+ *      nodes is restored
  *      into in steps that are compared; bodies of messages may grow at their end; a node that stops says so
  *   3  0.4.0: versioned get, put and delete are forwarded as commands
  *   4  0.5.0: hashes, lists, sets and sorted sets; longer keys; buckets in one range

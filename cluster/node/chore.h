@@ -3,7 +3,7 @@
 
 #include "base/hash.h"
 #include "cluster/node/node.h"
-#include "storage/marker.h"
+#include "storage/kv/marker.h"
 
 /* The keys of GC tasks (*chores*), in NODE_CHORE_BUCKETS (docs/formats/collections.md). The results borrow from
  * `at`. */

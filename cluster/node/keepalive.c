@@ -2,7 +2,7 @@
 
 #include "base/text.h"
 #include "base/units.h"
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 
 /*   WORKING  u64 ns that the receiver adds to its deadlines | u64 ms | u32 number | u32 killed | u8 is_script | name
  *   KILL     u64 number of the command */

@@ -1,7 +1,7 @@
 #ifndef CLUSTER_NODE_KEEPALIVE_H
 #define CLUSTER_NODE_KEEPALIVE_H
 
-#include "cluster/node/request.h"
+#include "cluster/node/rpc/request.h"
 
 /* Keepalives: a node whose event loop is busy with one long task keeps its leaderships, and no timeout counts that time
  * (docs/decisions/0089-long-commands-and-large-transactions.md). */

@@ -1,5 +1,5 @@
-#include "cluster/node/membership_internal.h"
-#include "cluster/node/whole_values.h"
+#include "cluster/node/backup/whole_values.h"
+#include "cluster/node/membership/membership_internal.h"
 
 /* The protocol that the cluster speaks. What an older program would misread (fields of messages, kinds of requests and
  * records, formats) waits until all members speak the protocol that has it, so that nodes can be upgraded one by one,

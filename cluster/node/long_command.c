@@ -1,6 +1,6 @@
 #include "base/units.h"
 #include "cluster/node/keepalive.h"
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 
 /* What this node knows of its own long command and those of its peers. keepalive.c keeps that state. */
 

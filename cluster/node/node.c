@@ -6,7 +6,7 @@
 #include "base/hash.h"
 #include "cluster/map/map.h"
 #include "cluster/node/keepalive.h"
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 #include "cluster/replica/past.h"
 
 /* Life of a node: opening, turns, closing. */

@@ -7,7 +7,7 @@
 #include "base/start_history.h"
 #include "cluster/map/release.h"
 #include "cluster/replica/types.h"
-#include "storage/engine.h"
+#include "storage/engine/engine.h"
 
 /* The driver of a node: propose -> log -> replicate -> commit -> apply, written once. Every range is a Raft group
  * (cluster/raft); range 0 is the meta group, whose data is the table of members and buckets. A cluster of one is the
@@ -27,7 +27,7 @@
 
 struct node;
 struct node_execution;
-struct join_peer; /* cluster/node/join.h */
+struct join_peer; /* cluster/node/membership/join.h */
 
 /* Returns the outcome of a ticket, however long ago that was. */
 enum ticket_state node_ticket(const struct node *node, ticket_t ticket);
@@ -105,8 +105,8 @@ struct node_config {
     void (*due)(void *ctx, uint16_t range, uint16_t bucket, struct bytes key);
     /* The open transaction removes a key of clients that has expired. May be NULL. */
     void (*expired)(void *ctx, uint16_t bucket, struct bytes key);
-    /* Updates the search indexes for the marks of a transaction that is about to commit (cluster/node/marks.h). After
-     * false, the node drops those updates and flags the indexes as stale. May be NULL. */
+    /* Updates the search indexes for the marks of a transaction that is about to commit (cluster/node/txn/marks.h).
+     * After false, the node drops those updates and flags the indexes as stale. May be NULL. */
     bool (*marked)(void *ctx);
     /* Another member has said something with node_tell(). May be NULL, like the three below. */
     void (*told)(void *ctx, uint16_t from, struct bytes message);
@@ -173,7 +173,7 @@ bool node_is_soon_alone(const struct node *node);
 enum { NODE_ALL_RANGES = 0xffff }; /* in the place of a range, for such a command */
 /* Identifies which keys of the bucket one command may use together. Work that spans turns starts over if it changes. */
 uint32_t node_bucket_layout(const struct node *node, uint16_t bucket);
-/* Advances with each step of a regrouping, of any bucket (cluster/node/regroup.h). */
+/* Advances with each step of a regrouping, of any bucket (cluster/node/buckets/regroup.h). */
 uint32_t node_layout_clock(const struct node *node);
 /* That clock when the bucket's keys last changed their ranges; 0: never. NODE_ALL_BUCKETS: those of any bucket. */
 enum { NODE_ALL_BUCKETS = 0xffff };

@@ -1,5 +1,5 @@
 #include "cluster/node/chore.h"
-#include "cluster/node/txn_internal.h"
+#include "cluster/node/txn/txn_internal.h"
 #include "storage/index_id.h"
 #include "storage/orphans.h"
 

@@ -1,4 +1,4 @@
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 
 #include "base/codec.h"
 #include "base/units.h"

@@ -1,6 +1,6 @@
 #include "base/units.h"
-#include "cluster/node/backup.h"
-#include "cluster/node/request_internal.h"
+#include "cluster/node/backup/backup.h"
+#include "cluster/node/rpc/request_internal.h"
 
 /* A node stalls while its loop does not run (a paused process, a long command), or while it waits for one WAL write or
  * for a checkpoint. That must not fail an RPC which the node sends to itself as the only voter of a range.

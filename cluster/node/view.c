@@ -1,4 +1,4 @@
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 
 /* The cluster as this node sees it: members, leaders and tickets. Everything here only reads, and calls no other
  * file of the node, so that all of them may ask. */

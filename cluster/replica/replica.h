@@ -16,7 +16,7 @@
 #include "cluster/replica/records.h"
 #include "cluster/replica/throttle.h"
 #include "cluster/replica/types.h"
-#include "storage/engine.h"
+#include "storage/engine/engine.h"
 
 /* The replicas of a node: each a Raft group's core with its entries, its data, what waits on it, and the way it is
  * brought up to date. Their owner, cluster/node, embeds a struct replica_host and drives them; they call it through
@@ -79,7 +79,7 @@ struct told_time {
     int64_t applied_ms; /* in the newest one that is applied */
 };
 
-/* The ReadIndex rounds of this replica's own reads: cluster/node/read_index.c. */
+/* The ReadIndex rounds of this replica's own reads: cluster/node/read/read_index.c. */
 struct group_read_index {
     uint64_t first, asked; /* the first round that has had this range, and the newest; 0: none has */
     uint64_t applied; /* the newest round that is answered and applied */

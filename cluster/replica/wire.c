@@ -294,7 +294,7 @@ void wire_send_raft(struct replica_host *host, uint16_t group, const struct raft
                        : wire_add(host, message->to, lane, WIRE_RAFT, group, size);
     if (at == NULL) return;
     wire_encode_raft(at, message);
-    store_u64(at + WIRE_RAFT_SIZE, host->log.durable); /* for cluster/node/moved.h */
+    store_u64(at + WIRE_RAFT_SIZE, host->log.durable); /* for cluster/node/membership/moved.h */
 }
 
 void wire_flush(struct replica_host *host, uint16_t to, bool lazy_too)

@@ -2,9 +2,9 @@
 
 #include "base/check.h"
 #include "base/progress.h"
+#include "cluster/node/backup/whole_values.h"
 #include "cluster/node/level.h"
-#include "cluster/node/marks.h"
-#include "cluster/node/whole_values.h"
+#include "cluster/node/txn/marks.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/crossings.h"
 #include "exec/call/hooks.h"

@@ -1,9 +1,9 @@
 #ifndef EXEC_CALL_CALL_H
 #define EXEC_CALL_CALL_H
 
-#include "cluster/node/bucket.h"
-#include "cluster/node/request.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/rpc/request.h"
+#include "cluster/node/txn/txn.h"
 #include "exec/call/host.h"
 
 /* A call: one run of a command, and all that the command sees.

@@ -2,7 +2,7 @@
 #define EXEC_CALL_CLIENT_H
 
 #include "base/list.h"
-#include "cluster/node/request.h"
+#include "cluster/node/rpc/request.h"
 #include "exec/call/command.h"
 #include "exec/call/retry.h"
 

@@ -1,9 +1,9 @@
 #include "exec/call/collections.h"
 
 #include "base/check.h"
+#include "cluster/node/backup/whole_values.h"
 #include "cluster/node/chore.h"
 #include "cluster/node/level.h"
-#include "cluster/node/whole_values.h"
 #include "exec/call/build.h"
 #include "exec/call/busy.h"
 #include "exec/call/hooks.h"

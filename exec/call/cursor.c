@@ -3,7 +3,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "cluster/node/level.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/call.h"
 #include "exec/call/module.h"
 

@@ -1,7 +1,7 @@
 #include "exec/call/disk_wait.h"
 
 #include "base/check.h"
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/call.h"
 
 enum {

@@ -81,8 +81,8 @@ struct exec_hooks {
     /* The call is about to write the pages of a hash. True: "hexpired" was reported for the old value. */
     bool (*notify_hash)(struct call *call, struct bytes key);
 
-    /* Search indexes take the marks of the open transaction (cluster/node/marks.h). If index_command() fails, it aborts
-     * the call, with an error in place of the reply at `before`. index_before_commit() is node_config.marked. */
+    /* Search indexes take the marks of the open transaction (cluster/node/txn/marks.h). If index_command() fails, it
+     * aborts the call, with an error in place of the reply at `before`. index_before_commit() is node_config.marked. */
     void (*index_command)(struct call *call, size_t before);
     bool (*index_before_commit)(struct op_host *host);
 

@@ -1,7 +1,7 @@
 #include "exec/call/host.h"
 
 #include "base/logger.h"
-#include "cluster/node/bucket.h"
+#include "cluster/node/buckets/bucket.h"
 
 uint64_t op_hash_seed(struct op_host *host)
 {

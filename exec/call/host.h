@@ -4,8 +4,8 @@
 #include "base/prng.h"
 #include "base/table.h"
 #include "base/tentative_read.h"
-#include "cluster/node/membership.h"
-#include "cluster/node/read.h"
+#include "cluster/node/membership/membership.h"
+#include "cluster/node/read/read.h"
 #include "exec/call/client.h"
 #include "exec/call/encoding.h"
 

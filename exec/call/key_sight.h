@@ -1,7 +1,7 @@
 #ifndef EXEC_CALL_KEY_SIGHT_H
 #define EXEC_CALL_KEY_SIGHT_H
 
-#include "cluster/node/bucket.h"
+#include "cluster/node/buckets/bucket.h"
 #include "exec/call/host.h"
 
 /* The ACL filter (a *sight*) that hides keys from a client in KEYS, SCAN and paged listings. The ACL module evaluates

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/module.h"
 
 enum { MEMORY_SHARE = 64, MEMORY_LEAST = 8 << 10 };

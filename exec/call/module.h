@@ -2,7 +2,7 @@
 #define EXEC_CALL_MODULE_H
 
 #include "base/check.h"
-#include "cluster/node/request.h"
+#include "cluster/node/rpc/request.h"
 #include "exec/call/host.h"
 #include "exec/wire/wire.h"
 

@@ -2,7 +2,7 @@
 
 #include "cluster/node/chore.h"
 #include "cluster/node/level.h"
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/build.h"
 #include "exec/call/collections.h"
 #include "exec/call/disk_wait.h"

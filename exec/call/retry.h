@@ -9,7 +9,7 @@
 enum __attribute__((packed)) retry_reason {
     RETRY_NONE,
     RETRY_WRITE, /* backpressure: client->write_wait names the cause (cluster/node/backpressure.h) */
-    RETRY_MEMORY, /* its reply waits for memory: client->reply_entry (cluster/node/client_pool.h) */
+    RETRY_MEMORY, /* its reply waits for memory: client->reply_entry (cluster/node/rpc/client_pool.h) */
     RETRY_QUOTA, /* the bucket's quota has yet to grant space, or to evict keys */
     RETRY_DISK, /* client->disk_read fetches a key or a page */
     RETRY_LAYOUT, /* the bucket is closed, or is being gathered */

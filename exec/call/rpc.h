@@ -1,7 +1,7 @@
 #ifndef EXEC_CALL_RPC_H
 #define EXEC_CALL_RPC_H
 
-#include "cluster/node/request.h"
+#include "cluster/node/rpc/request.h"
 #include "exec/call/host.h"
 #include "exec/wire/wire.h"
 

@@ -1,8 +1,8 @@
 #include "exec/call/strings.h"
 
 #include "base/check.h"
+#include "cluster/node/backup/whole_values.h"
 #include "cluster/node/level.h"
-#include "cluster/node/whole_values.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/collections.h"
 #include "exec/call/mode.h"

@@ -1,7 +1,7 @@
 #include "base/progress.h"
-#include "cluster/node/bucket.h"
+#include "cluster/node/buckets/bucket.h"
 #include "cluster/node/level.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/txn/txn.h"
 #include "exec/call/command.h"
 
 #include <ctype.h>

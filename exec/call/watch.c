@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/progress.h"
-#include "cluster/node/past.h"
+#include "cluster/node/backup/past.h"
 #include "exec/call/module.h"
 #include "exec/call/slices.h"
 

@@ -1,7 +1,7 @@
 #ifndef EXEC_CALL_WATCH_H
 #define EXEC_CALL_WATCH_H
 
-#include "cluster/node/bucket.h"
+#include "cluster/node/buckets/bucket.h"
 #include "exec/call/host.h"
 
 /* Keys that clients WATCH, here or through another node. */

@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "base/units.h"
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/build.h"
 #include "exec/call/busy.h"

@@ -1,10 +1,10 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/prefetch.h"
-#include "cluster/node/regroup.h"
-#include "cluster/node/users.h"
+#include "cluster/node/membership/users.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/disk_wait.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"

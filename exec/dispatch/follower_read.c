@@ -2,7 +2,7 @@
 
 #include "base/check.h"
 #include "base/tentative_read.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/hooks.h"
 
 /* ---- which commands ---- */

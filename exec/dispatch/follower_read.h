@@ -1,7 +1,7 @@
 #ifndef EXEC_DISPATCH_FOLLOWER_READ_H
 #define EXEC_DISPATCH_FOLLOWER_READ_H
 
-#include "cluster/node/read_index.h"
+#include "cluster/node/read/read_index.h"
 #include "exec/call/plan.h"
 #include "resp/resp_queue.h"
 

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "cluster/map/map.h"
-#include "cluster/node/usage.h"
+#include "cluster/node/buckets/usage.h"
 #include "exec/call/hooks.h"
 #include "exec/call/wait.h"
 #include "exec/wire/versioned_v1.h"

@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/disk_wait.h"
 
 enum {

@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/units.h"
 #include "cluster/node/keepalive.h"
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"

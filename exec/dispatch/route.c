@@ -2,7 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/keepalive.h"
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/busy.h"
 #include "exec/call/hooks.h"

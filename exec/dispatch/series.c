@@ -1,6 +1,6 @@
 #include "exec/dispatch/series.h"
 
-#include "cluster/node/marks.h"
+#include "cluster/node/txn/marks.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "exec/call/mode.h"

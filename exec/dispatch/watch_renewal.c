@@ -1,7 +1,7 @@
 #include "exec/dispatch/watch_renewal.h"
 
-#include "cluster/node/past.h"
-#include "cluster/node/regroup.h"
+#include "cluster/node/backup/past.h"
+#include "cluster/node/buckets/regroup.h"
 #include "exec/call/waiter.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/execute.h"

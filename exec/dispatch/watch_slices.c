@@ -5,7 +5,7 @@
  * that were seen, provided that this node has led the keys throughout; if not, the transaction is lost, as after a
  * change. */
 
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/slices.h"
 #include "exec/call/watch.h"

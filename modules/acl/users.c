@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/logger.h"
-#include "cluster/node/users.h"
+#include "cluster/node/membership/users.h"
 #include "modules/acl/user_record.h"
 
 /* A record is parsed when its bytes differ from those that the user was made from. So a change costs one user's rules,

@@ -5,8 +5,8 @@
 #include "modules/acl/denials.h"
 #include "modules/acl/rules/acl.h"
 
-/* This node's table of users, made from the records of range 0 (cluster/node/users.h). It changes between turns of the
- * node only, never while a command runs. modules/acl/users_requests.h has the way to change a user. */
+/* This node's table of users, made from the records of range 0 (cluster/node/membership/users.h). It changes between
+ * turns of the node only, never while a command runs. modules/acl/users_requests.h has the way to change a user. */
 
 enum { USER_OWNER_SIZE = ACL_NAME_MAX + 18 };
 

@@ -2,8 +2,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/node/membership.h"
-#include "cluster/node/users.h"
+#include "cluster/node/membership/membership.h"
+#include "cluster/node/membership/users.h"
 #include "exec/call/hooks.h"
 #include "exec/call/waiter.h"
 #include "exec/dispatch/transaction.h"

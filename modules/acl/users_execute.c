@@ -1,5 +1,5 @@
 #include "cluster/node/level.h"
-#include "cluster/node/users.h"
+#include "cluster/node/membership/users.h"
 #include "exec/dispatch/execute.h"
 #include "modules/acl/user_record.h"
 #include "modules/acl/users_requests.h"

@@ -6,8 +6,8 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cluster/map/map.h"
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/regroup.h"
 #include "modules/acl/sight.h"
 #include "modules/buckets/layout.h"
 

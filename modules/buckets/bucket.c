@@ -6,7 +6,7 @@
 #include "base/logger.h"
 #include "base/text.h"
 #include "cluster/node/level.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/buckets/quota_requests.h"
 #include "modules/buckets/together.h"
 #include "modules/directory/own_view.h"

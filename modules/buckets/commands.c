@@ -1,4 +1,4 @@
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/crossings.h"
 #include "exec/call/hooks.h"

@@ -3,7 +3,7 @@
 
 #include "exec/call/module.h"
 
-/* The leader of range 0 drives each regrouping through the steps of cluster/node/regroup.h. */
+/* The leader of range 0 drives each regrouping through the steps of cluster/node/buckets/regroup.h. */
 
 extern struct module coordinator_module;
 

@@ -1,9 +1,9 @@
 #include "modules/buckets/layout.h"
 
 #include "cluster/map/map.h"
+#include "cluster/node/backup/past.h"
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/past.h"
-#include "cluster/node/regroup.h"
 #include "exec/call/hooks.h"
 #include "exec/dispatch/execute.h"
 #include "modules/buckets/together.h"

@@ -4,9 +4,9 @@
 #include "exec/call/module.h"
 #include "modules/buckets/bucket.h"
 
-/* Operations that begin a regrouping (cluster/node/regroup.h). Any node runs them: it has the ranges measure the
- * buckets, checks limit and disk space, and asks range 0. They are done when this node knows that the regrouping has
- * begun. */
+/* Operations that begin a regrouping (cluster/node/buckets/regroup.h). Any node runs them: it has the ranges measure
+ * the buckets, checks limit and disk space, and asks range 0. They are done when this node knows that the regrouping
+ * has begun. */
 
 /* "auto", "spread" or "together". */
 const char *layout_wish_name(enum layout_wish wish);

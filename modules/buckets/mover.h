@@ -1,11 +1,11 @@
 #ifndef MODULES_BUCKETS_MOVER_H
 #define MODULES_BUCKETS_MOVER_H
 
-#include "cluster/node/regroup.h"
+#include "cluster/node/buckets/regroup.h"
 #include "exec/call/module.h"
 
 /* A mover copies the records that one source range has of a bucket to the staging areas of the target ranges
- * (cluster/node/regroup.h). It lives at the source's leader, for one attempt and one term. */
+ * (cluster/node/buckets/regroup.h). It lives at the source's leader, for one attempt and one term. */
 
 struct mover;
 

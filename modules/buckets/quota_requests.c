@@ -1,7 +1,7 @@
 #include "modules/buckets/quota_requests.h"
 
+#include "cluster/node/buckets/usage.h"
 #include "cluster/node/level.h"
-#include "cluster/node/usage.h"
 #include "exec/call/module.h"
 #include "exec/dispatch/execute.h"
 #include "modules/quota/quota.h"

@@ -1,6 +1,6 @@
 #include "modules/buckets/reclaim.h"
 
-#include "cluster/node/regroup.h"
+#include "cluster/node/buckets/regroup.h"
 #include "exec/call/hooks.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/execute.h"
@@ -8,9 +8,9 @@
 #include "modules/buckets/databases.h"
 #include "modules/search/search.h"
 
-/* A round has the steps of cluster/node/together.c. All ranges LOOK which databases are in use, and range 0 CLOSEs some
- * of the others. All ranges VOUCH that those are still unused, and take no key for them from then on. Range 0 ENDs the
- * closing, and drops the databases that all have vouched for.
+/* A round has the steps of cluster/node/buckets/together.c. All ranges LOOK which databases are in use, and range 0
+ * CLOSEs some of the others. All ranges VOUCH that those are still unused, and take no key for them from then on. Range
+ * 0 ENDs the closing, and drops the databases that all have vouched for.
  *
  * The leader of a range also reports what its own clients use. A member that leads no range is not asked, so a command
  * that it has in flight may get -TRYAGAIN. */

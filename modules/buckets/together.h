@@ -3,8 +3,8 @@
 
 #include "modules/buckets/bucket.h"
 
-/* Gathers an empty bucket in one range. Any node sends the steps of cluster/node/together.c to the ranges' leaders,
- * which run them. Several nodes may do that at once, and any of them may stop half way. */
+/* Gathers an empty bucket in one range. Any node sends the steps of cluster/node/buckets/together.c to the ranges'
+ * leaders, which run them. Several nodes may do that at once, and any of them may stop half way. */
 
 /* Texts of ANSWER_WRONG. TOGETHER_NOT_EMPTY must not change: nodes compare it with the replies of older versions. */
 #define TOGETHER_NOT_EMPTY                                                                         \

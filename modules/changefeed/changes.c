@@ -1,10 +1,10 @@
 #include "modules/changefeed/changes.h"
 
 #include "base/check.h"
+#include "cluster/node/backup/past.h"
+#include "cluster/node/backup/whole_values.h"
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/past.h"
-#include "cluster/node/regroup.h"
-#include "cluster/node/whole_values.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
 #include "exec/call/part_store.h"

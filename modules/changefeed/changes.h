@@ -1,7 +1,7 @@
 #ifndef MODULES_CHANGEFEED_CHANGES_H
 #define MODULES_CHANGEFEED_CHANGES_H
 
-#include "cluster/node/request.h"
+#include "cluster/node/rpc/request.h"
 #include "exec/call/host.h"
 #include "modules/changefeed/change.h"
 

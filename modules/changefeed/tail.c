@@ -4,10 +4,10 @@
 
 #include "base/check.h"
 #include "base/ring.h"
-#include "cluster/node/bucket.h"
+#include "cluster/node/backup/past.h"
+#include "cluster/node/buckets/bucket.h"
 #include "cluster/node/keepalive.h"
-#include "cluster/node/membership.h"
-#include "cluster/node/past.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/module.h"
 #include "exec/call/rpc.h"
 #include "modules/changefeed/changes.h"

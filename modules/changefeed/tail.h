@@ -15,7 +15,7 @@ enum { TAIL_BYTES = 16 << 20 };
  * a reader. */
 struct tail_reader {
     bool reads_batches; /* the reader needs batches to be kept, with values */
-    /* if so, the tail renews the mark of these keys: cluster/node/whole_values.h */
+    /* if so, the tail renews the mark of these keys: cluster/node/backup/whole_values.h */
     uint16_t bucket;
     struct bytes prefix;
     /* These three may be NULL. changed() receives the next changes of a range, which are borrowed. */

@@ -1,4 +1,4 @@
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/waiter.h"
 #include "modules/directory/own.h"
 #include "modules/directory/own_view.h"

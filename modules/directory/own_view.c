@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 
 struct own_view_request {
     struct op_host *host;

@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/units.h"
 #include "cluster/node/keepalive.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"
 #include "exec/call/waiter.h"

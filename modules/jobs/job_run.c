@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/refuse.h"
 #include "modules/jobs/job.h"
 #include "modules/jobs/language/schedule.h"

@@ -1,4 +1,4 @@
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/commands.h"
 #include "modules/leaderless/staged.h"
 

@@ -1,5 +1,5 @@
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/regroup.h"
 #include "exec/call/hooks.h"
 #include "modules/acl/rights.h"
 #include "modules/buckets/databases.h"

@@ -2,8 +2,8 @@
 
 #include "base/check.h"
 #include "base/codec.h"
-#include "cluster/node/bucket.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/membership/membership.h"
 
 enum { SILENT_MS = 3000 }; /* a running command writes its record every second */
 enum { STALLED_MS = 5000 };

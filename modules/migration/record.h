@@ -1,10 +1,10 @@
 #ifndef MODULES_MIGRATION_RECORD_H
 #define MODULES_MIGRATION_RECORD_H
 
-#include "cluster/node/bucket.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/node.h"
-#include "cluster/node/read.h"
-#include "cluster/node/regroup.h"
+#include "cluster/node/read/read.h"
 
 /* The state of the cluster's one migration from Redis. `duramen import` and `duramen follow` write it in the same
  * transaction as the data (docs/decisions/0086-migration-from-redis.md). */

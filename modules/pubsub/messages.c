@@ -6,7 +6,7 @@
 #include "base/logger.h"
 #include "cluster/node/keepalive.h"
 #include "cluster/node/level.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/slices.h"
 #include "modules/acl/sight.h"
 #include "resp/glob.h"

@@ -2,7 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/node/level.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/backpressure.h"
 #include "exec/call/part_store.h"
 #include "modules/pubsub/messages.h"

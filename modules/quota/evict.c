@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
-#include "cluster/node/prefetch.h"
-#include "cluster/node/usage.h"
+#include "cluster/node/buckets/usage.h"
+#include "cluster/node/read/prefetch.h"
 #include "modules/pubsub/messages.h"
 
 /* A tree has no random keys, so a hand goes round all keys that this node leads, range by range, some for each

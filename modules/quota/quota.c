@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "base/progress.h"
+#include "cluster/node/buckets/usage.h"
 #include "cluster/node/level.h"
-#include "cluster/node/usage.h"
 #include "exec/call/mode.h"
 #include "exec/call/wait.h"
 #include "modules/quota/quota_book.h"

@@ -4,9 +4,9 @@
 
 #include "base/array.h"
 #include "base/units.h"
+#include "cluster/node/buckets/usage.h"
 #include "cluster/node/level.h"
-#include "cluster/node/membership.h"
-#include "cluster/node/usage.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/collections.h"
 #include "modules/search/search.h"
 

@@ -1,7 +1,7 @@
 #ifndef MODULES_QUOTA_SYNTAX_H
 #define MODULES_QUOTA_SYNTAX_H
 
-#include "cluster/node/bucket.h"
+#include "cluster/node/buckets/bucket.h"
 
 /* Parses and prints the arguments of a quota, for commands, settings and HTTP parameters. */
 

@@ -2,9 +2,9 @@
 
 #include "base/check.h"
 #include "base/text.h"
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/chore.h"
-#include "cluster/node/marks.h"
-#include "cluster/node/regroup.h"
+#include "cluster/node/txn/marks.h"
 #include "exec/call/leaf_hints.h"
 #include "exec/call/mode.h"
 #include "exec/call/module.h"

@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "cluster/node/chore.h"
 #include "cluster/node/level.h"
-#include "cluster/node/users.h"
+#include "cluster/node/membership/users.h"
 #include "exec/dispatch/once.h"
 #include "modules/directory/own/record.h"
 #include "modules/jobs/job.h"

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "modules/search/core/index.h"
-#include "storage/compression.h"
-#include "storage/kv.h"
+#include "storage/kv/compression.h"
+#include "storage/kv/kv.h"
 
 /* An index commits with its documents, so the two agree in the state after any entry of the log. The WAL is not needed
  * for that, and nor is range 0: the catalogs are found among the pages. The old copy that a regrouping has left is as

@@ -3,9 +3,9 @@
 #include <stdlib.h>
 
 #include "base/text.h"
+#include "cluster/node/backup/past.h"
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/past.h"
-#include "cluster/node/regroup.h"
 #include "exec/dispatch/execute.h"
 #include "exec/dispatch/scatter.h"
 #include "modules/restore/fill.h"

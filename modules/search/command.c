@@ -5,7 +5,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cluster/node/keepalive.h"
-#include "cluster/node/marks.h"
+#include "cluster/node/txn/marks.h"
 #include "exec/call/busy.h"
 #include "exec/call/collections.h"
 #include "exec/call/part_store.h"

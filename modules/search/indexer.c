@@ -1,4 +1,4 @@
-#include "cluster/node/marks.h"
+#include "cluster/node/txn/marks.h"
 #include "exec/call/collections.h"
 #include "exec/call/hooks.h"
 #include "modules/search/search.h"

@@ -1,6 +1,6 @@
 #include "modules/search/store.h"
 
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/busy.h"
 #include "exec/call/hooks.h"
 #include "modules/search/core/hit.h"

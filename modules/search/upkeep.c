@@ -1,7 +1,7 @@
 #include "base/logger.h"
 #include "base/units.h"
 #include "cluster/node/keepalive.h"
-#include "cluster/node/marks.h"
+#include "cluster/node/txn/marks.h"
 #include "exec/call/hooks.h"
 #include "exec/call/part_store.h"
 #include "exec/call/waiter.h"

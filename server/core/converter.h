@@ -2,7 +2,7 @@
 #define SERVER_CORE_CONVERTER_H
 
 #include "base/thread.h"
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
 #include "exec/call/host.h"
 
 /* A thread that converts a backup into another file. The loop feeds it the backup, and takes the result. */

@@ -7,7 +7,7 @@
 #include "base/logger.h"
 #include "base/units.h"
 #include "cluster/node/level.h"
-#include "cluster/node/survey.h"
+#include "cluster/node/placement/survey.h"
 
 /* Two nodes must not both conclude that the other one stays. So a node first claims its stop, and then asks all members
  * what they intend. It counts on a member only if that has answered this very question with INTENT_STAYS or

@@ -8,7 +8,7 @@
 #include "base/limit.h"
 #include "base/list.h"
 #include "base/option.h"
-#include "cluster/node/client_pool.h"
+#include "cluster/node/rpc/client_pool.h"
 #include "exec/dispatch/op.h"
 #include "resp/resp.h"
 #include "server/core/auth.h"
@@ -16,7 +16,7 @@
 #include "server/core/share.h"
 #include "server/loop/io_threads.h"
 #include "server/loop/tls.h"
-#include "storage/huge_pages.h"
+#include "storage/memtable/huge_pages.h"
 
 /* The running server: one struct, nothing global. Owned by the loop's thread. */
 

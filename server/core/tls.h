@@ -2,7 +2,7 @@
 #define SERVER_CORE_TLS_H
 
 #include "base/thread.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "server/core/server.h"
 #include "server/loop/gate.h"
 

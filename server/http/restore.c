@@ -1,9 +1,9 @@
 #include <stdio.h>
 
 #include "cluster/map/map.h"
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/regroup.h"
-#include "cluster/node/users.h"
+#include "cluster/node/membership/users.h"
 #include "exec/dispatch/execute.h"
 #include "modules/buckets/layout.h"
 #include "modules/quota/syntax.h"

@@ -2,7 +2,7 @@
 
 #include "base/logger.h"
 #include "base/text.h"
-#include "cluster/node/regroup.h"
+#include "cluster/node/buckets/regroup.h"
 
 /* Returns the name of a bucket that is gathered and stays so; else NULL. */
 static const char *gathered_name(const struct node *node, uint16_t bucket)

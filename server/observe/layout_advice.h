@@ -1,7 +1,7 @@
 #ifndef SERVER_OBSERVE_LAYOUT_ADVICE_H
 #define SERVER_OBSERVE_LAYOUT_ADVICE_H
 
-#include "cluster/node/survey.h"
+#include "cluster/node/placement/survey.h"
 #include "server/core/server.h"
 #include "server/observe/diagnosis.h"
 

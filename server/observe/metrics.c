@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/read_phase.h"
 #include "modules/acl/users.h"

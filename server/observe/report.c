@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "cluster/node/level.h"
-#include "cluster/node/survey.h"
+#include "cluster/node/placement/survey.h"
 #include "exec/call/mode.h"
 #include "modules/buckets/auto_gather.h"
 #include "modules/jobs/job.h"

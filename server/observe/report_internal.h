@@ -2,7 +2,7 @@
 #define SERVER_OBSERVE_REPORT_INTERNAL_H
 
 #include "base/units.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/leaderless.h"
 #include "modules/quota/quota.h"
 #include "server/core/server.h"

@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
 #include "server/observe/timeline.h"
 #include "server/observe/verdict.h"
 

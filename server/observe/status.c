@@ -1,7 +1,7 @@
 #include <stdio.h>
 
 #include "base/json_writer.h"
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
 #include "cluster/node/level.h"
 #include "modules/buckets/bucket.h"
 #include "modules/migration/record.h"

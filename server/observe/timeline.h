@@ -2,7 +2,7 @@
 #define SERVER_OBSERVE_TIMELINE_H
 
 #include "base/buffer.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "cluster/node/node.h"
 
 /* The last hour of the cluster as one node has seen it: figures every few seconds, and events, which are the

@@ -6,10 +6,10 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/text.h"
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
 #include "cluster/node/keepalive.h"
 #include "cluster/node/level.h"
-#include "cluster/node/survey.h"
+#include "cluster/node/placement/survey.h"
 #include "exec/call/mode.h"
 #include "server/core/tls.h"
 #include "server/observe/ignored.h"
@@ -171,7 +171,7 @@ static void describe_certificates(struct verdict_watch *watch, const struct serv
     }
 }
 
-/* As range 0's leader decides it (cluster/node/duties.c), if that has the same --replace-after. */
+/* As range 0's leader decides it (cluster/node/membership/duties.c), if that has the same --replace-after. */
 static void foresee_repairs(struct verdict_watch *watch, const struct server *server)
 {
     const struct diagnosis *diagnosis = &watch->diagnosis;

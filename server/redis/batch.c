@@ -1,6 +1,6 @@
 #include "server/redis/batch.h"
 
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/dispatch/prefetch.h"
 
 enum {

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "base/text.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "resp/glob.h"
 
 /* COMMAND: the table describes itself. Clients read it to find the keys among a command's arguments, redis-cli

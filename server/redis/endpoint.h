@@ -3,7 +3,7 @@
 
 #include "base/option.h"
 #include "cluster/map/members.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "server/redis/session.h"
 
 /* The addresses and ids of members, as clients of Redis Cluster and of Sentinel see them. */

@@ -1,6 +1,6 @@
 #include "server/redis/probes.h"
 
-#include "cluster/node/bucket.h"
+#include "cluster/node/buckets/bucket.h"
 #include "resp/glob.h"
 
 static const struct prober {

@@ -1,7 +1,7 @@
 #ifndef SERVER_REDIS_SENTINEL_H
 #define SERVER_REDIS_SENTINEL_H
 
-#include "cluster/node/master.h"
+#include "cluster/node/membership/master.h"
 #include "exec/call/module.h"
 #include "server/redis/endpoint.h"
 

@@ -1,7 +1,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "cluster/node/keepalive.h"
-#include "cluster/node/prefetch.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/call/busy.h"
 #include "exec/dispatch/block.h"
 #include "exec/dispatch/follower_read.h"

@@ -11,7 +11,7 @@
 #include "base/json_writer.h"
 #include "base/rate.h"
 #include "base/units.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "server/security/audit_sink.h"
 
 /* A budget is kept as the time at which it is full again. Users and sources share a fixed number of them by a seeded

@@ -9,7 +9,7 @@
 #include "base/text.h"
 #include "cluster/net/nng.h"
 #include "cluster/node/level.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/call/module.h"
 #include "server/security/secret_file.h"
 

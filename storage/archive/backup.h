@@ -3,14 +3,14 @@
 
 #include "base/buffer.h"
 #include "storage/archive/log_replay.h"
-#include "storage/range_check.h"
+#include "storage/kv/range_check.h"
 
 /* Backup, restore and verification. The file is our own format (docs/formats/backup.md): a header with the store's
  * identity, where each range was at its moment, zstd-compressed blocks of entries, each with its CRC32C, and a footer
  * with counts. Never a copied LMDB file.
  *
- * What is in it comes from images (storage/image.h) of one node or of several, as blocks (part.h); here they become one
- * file. */
+ * What is in it comes from images (storage/engine/image.h) of one node or of several, as blocks (part.h); here they
+ * become one file. */
 
 /* Writes a file. After an error the file cannot be finished. */
 struct backup_writer {

@@ -6,7 +6,7 @@
 #include "base/buffer.h"
 #include "base/stored.h"
 #include "storage/effect.h"
-#include "storage/memtable.h"
+#include "storage/memtable/memtable.h"
 
 /* The bytes of a backup file (docs/formats/backup.md): a header, blocks, a footer block. Pure:
  * no files, no clock. Decoding treats every byte as hostile: sizes are bounded before anything

@@ -2,7 +2,7 @@
 #define STORAGE_ARCHIVE_PART_H
 
 #include "base/buffer.h"
-#include "storage/image.h"
+#include "storage/engine/image.h"
 
 /* What one node has to give to a backup: some ranges of an image, as compressed blocks that lack only their place in
  * the file (storage/archive/backup_format.h). A thread of its own makes a few blocks ahead, so that the pace of who

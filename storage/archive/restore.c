@@ -22,12 +22,12 @@
 #include "storage/archive/backup_format.h"
 #include "storage/archive/encryption.h"
 #include "storage/archive/lost_buckets.h"
-#include "storage/compression.h"
-#include "storage/cut_off.h"
-#include "storage/engine.h"
-#include "storage/engine_meta.h"
-#include "storage/folder.h"
-#include "storage/folder_guard.h"
+#include "storage/engine/engine.h"
+#include "storage/folder/cut_off.h"
+#include "storage/folder/folder.h"
+#include "storage/folder/folder_guard.h"
+#include "storage/kv/compression.h"
+#include "storage/kv/engine_meta.h"
 
 /* Reading a backup, for verification and for restoring: in one pass. check.c parses the file, and this file checks
  * the entries.

@@ -16,13 +16,13 @@
 #include "base/file.h"
 #include "base/text.h"
 #include "storage/archive/backup.h"
-#include "storage/engine.h"
-#include "storage/engine_meta.h"
-#include "storage/folder.h"
-#include "storage/folder_guard.h"
-#include "storage/kv_check.h"
-#include "storage/kv_runs.h"
+#include "storage/engine/engine.h"
+#include "storage/engine/kv_check.h"
+#include "storage/folder/folder.h"
+#include "storage/folder/folder_guard.h"
+#include "storage/kv/engine_meta.h"
 #include "storage/range_meta.h"
+#include "storage/runs/kv_runs.h"
 
 /* LMDB walks pages as it finds them: on a damaged file it may abort, fault, or follow a page into a circle. The
  * walk is therefore done by a forked child that reports through a pipe, one line each:

@@ -25,7 +25,7 @@ def text_of(function):
 
 def changed_since(source, release, by_name):
     """The functions that are not in the release, wherever they stood there."""
-    paths = (git(source, "diff", "--name-only", release, "--", *planted.FOLDERS) or "").split("\n")
+    paths = (git(source, "diff", "--name-only", "--no-renames", release, "--", *planted.FOLDERS) or "").split("\n")
     before = set()
     for path in paths:
         if path.endswith((".c", ".h")):

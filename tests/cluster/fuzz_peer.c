@@ -2,7 +2,7 @@
 
 #include "base/check.h"
 #include "cluster/net/packing.h"
-#include "cluster/node/join.h"
+#include "cluster/node/membership/join.h"
 #include "cluster/node/node_internal.h"
 #include "cluster/replica/records.h"
 #include "tests/cluster/raft_view.h"

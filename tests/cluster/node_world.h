@@ -1,9 +1,9 @@
 #ifndef TESTS_CLUSTER_NODE_WORLD_H
 #define TESTS_CLUSTER_NODE_WORLD_H
 
-#include "cluster/node/join.h"
+#include "cluster/node/membership/join.h"
 #include "cluster/node/node.h"
-#include "cluster/node/request.h"
+#include "cluster/node/rpc/request.h"
 
 /* Nodes of one process over the real log, store and network, each with its own folder, turned in a ring. The first has
  * founded the cluster. Whatever goes wrong ends the test. */

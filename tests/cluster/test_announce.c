@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 
-#include "cluster/node/join.h"
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/join.h"
+#include "cluster/node/membership/membership_internal.h"
 #include "tests/cluster/driver_world.h"
 
 /* What one driver does when a member tells of a start, or another tells of it. */

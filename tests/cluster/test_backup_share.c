@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/hash.h"
-#include "cluster/node/backup_internal.h"
+#include "cluster/node/backup/backup_internal.h"
 #include "storage/archive/backup.h"
 #include "tests/cluster/driver_world.h"
 

@@ -3,9 +3,9 @@
 
 #include "cluster/replica/catchup_internal.h"
 #include "cluster/node/level.h"
-#include "cluster/node/regroup.h"
-#include "storage/compression.h"
-#include "storage/range_chunk.h"
+#include "cluster/node/buckets/regroup.h"
+#include "storage/kv/compression.h"
+#include "storage/engine/range_chunk.h"
 #include "tests/cluster/driver_world.h"
 
 /* How followers that are behind are brought up to date: which way, and that nobody has to wait for another. */

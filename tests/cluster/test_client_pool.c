@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 
 #include "base/units.h"
-#include "cluster/node/client_pool.h"
+#include "cluster/node/rpc/client_pool.h"
 
 #define MIB (UINT64_C(1) << 20)
 

@@ -1,8 +1,8 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "cluster/node/join.h"
-#include "cluster/node/survey.h"
+#include "cluster/node/membership/join.h"
+#include "cluster/node/placement/survey.h"
 #include "tests/cluster/driver_world.h"
 
 /* What one driver does with its peers' messages, its log and its store. */

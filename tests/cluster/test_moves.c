@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 #include "tests/cluster/driver_world.h"
 
 /* What a leader sends to replicas that lack its range, and when. */

@@ -1,9 +1,9 @@
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "tests/cluster/node_world.h"
 
 #include <stdio.h>
 
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
 #include "storage/archive/backup.h"
 
 /* The driver over the real log, store and network: a cluster's life from one node to four. */

@@ -8,9 +8,9 @@
 #include <unistd.h>
 
 #include "cluster/node/node.h"
-#include "cluster/node/read.h"
-#include "cluster/node/request.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/read/read.h"
+#include "cluster/node/rpc/request.h"
+#include "cluster/node/txn/txn.h"
 #include "wal/wal.h"
 
 /* A node alone over real log and store, with clocks of the test's, and a disk that is full when the test says so. */

@@ -1,6 +1,6 @@
 #include <criterion/criterion.h>
 
-#include "cluster/node/request_internal.h"
+#include "cluster/node/rpc/request_internal.h"
 #include "tests/cluster/driver_world.h"
 
 /* The leader's side of a large reply. Peer 2 is the origin. */

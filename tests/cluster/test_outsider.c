@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 #include "tests/cluster/driver_world.h"
 
 /* A member without a replica of range 0, as there are where there are more than five: node 2, which hears of the

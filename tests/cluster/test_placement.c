@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 #include "tests/cluster/driver_world.h"
 
 /* The placement as data of range 0, and what its leader does about members that stay dead. This node leads and is alone

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 #include "tests/cluster/node_world.h"
 
 /* What one process may make another do, and with which proof. Each scenario is a cluster of its own; an argument

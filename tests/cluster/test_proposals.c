@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "cluster/node/past.h"
+#include "cluster/node/backup/past.h"
 #include "tests/cluster/driver_world.h"
 
 /* Writes that share a Raft entry, and entries that share a WAL record. */

@@ -1,6 +1,6 @@
 #include <criterion/criterion.h>
 
-#include "cluster/node/join.h"
+#include "cluster/node/membership/join.h"
 #include "cluster/replica/records.h"
 
 /* What is read from peers and from the log, where the fuzz targets found it to be read wrongly. */

@@ -1,6 +1,6 @@
 #include <criterion/criterion.h>
 
-#include "cluster/node/membership_internal.h"
+#include "cluster/node/membership/membership_internal.h"
 #include "cluster/ring/wire.h"
 #include "tests/cluster/driver_world.h"
 

@@ -1,13 +1,13 @@
 #include <criterion/criterion.h>
 
-#include "cluster/node/request_internal.h"
+#include "cluster/node/rpc/request_internal.h"
 #include "tests/cluster/driver_world.h"
 
 /* Requests that stay until a key is written: at their leader, and where they start. The one command takes a job from a
  * queue, which is a counter that is absent at 0, and answers with its number; 0 if its time is over. Its body is its
  * arrival. */
 
-enum { HEAD = 16, RECEIPT_HEAD = 24 }; /* as cluster/node/request.c has them */
+enum { HEAD = 16, RECEIPT_HEAD = 24 }; /* as cluster/node/rpc/request.c has them */
 enum word { END = 1, WITHDRAW, ROLL, MISSING }; /* and stay_origin.c */
 enum { IDS = 8, NOTHING = -1 };
 

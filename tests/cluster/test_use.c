@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 
+#include "cluster/node/buckets/usage.h"
 #include "cluster/node/chore.h"
-#include "cluster/node/usage.h"
 #include "tests/cluster/driver_world.h"
 
 /* What a range counts for the quota of bucket 0. A collection here is a header and PARTS parts, and nobody does

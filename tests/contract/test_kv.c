@@ -12,12 +12,12 @@
 
 #include "base/prng.h"
 #include "sim/sim_kv.h"
-#include "storage/kv.h"
-#include "storage/kv_check.h"
+#include "storage/engine/kv_check.h"
+#include "storage/kv/kv.h"
 #include "tests/lib/address_space.h"
 #include "tests/temp_folder.h"
 
-/* What storage/kv.h promises, on both implementations: CONTRACT(name) is a test of the suite kv_lmdb
+/* What storage/kv/kv.h promises, on both implementations: CONTRACT(name) is a test of the suite kv_lmdb
  * and one of kv_sim. Below the shared part is what only one of them can do. */
 
 enum { RANGES = 4 };

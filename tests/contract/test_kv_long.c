@@ -8,12 +8,12 @@
 
 #include "base/prng.h"
 #include "sim/sim_kv.h"
-#include "storage/kv_check.h"
-#include "storage/scrub.h"
+#include "storage/engine/kv_check.h"
+#include "storage/engine/scrub.h"
 #include "tests/lib/bare_lmdb.h"
 #include "tests/temp_folder.h"
 
-/* What storage/kv.h promises holds for long keys too, in both stores; and what LMDB's makes of damage to them. */
+/* What storage/kv/kv.h promises holds for long keys too, in both stores; and what LMDB's makes of damage to them. */
 
 enum { RANGES = 3, KEYS = 300, LONGEST = KEY_SIZE_MAX_STORED };
 

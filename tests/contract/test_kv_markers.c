@@ -6,13 +6,14 @@
 #include "base/prng.h"
 #include "base/stored.h"
 #include "sim/sim_kv.h"
-#include "storage/kv_check.h"
-#include "storage/marker.h"
-#include "storage/marking.h"
+#include "storage/engine/kv_check.h"
+#include "storage/kv/marker.h"
+#include "storage/kv/marking.h"
 #include "tests/lib/bare_lmdb.h"
 #include "tests/temp_folder.h"
 
-/* Both stores keep the markers of storage/marker.h exact, also while storage/marking.h adds those of older records. */
+/* Both stores keep the markers of storage/kv/marker.h exact, also while storage/kv/marking.h adds those of older
+ * records. */
 
 enum { RANGES = 3, BUCKETS = 5, NAMES = 120, LARGE_LIST = TYPE_LIST | VALUE_LARGE };
 

@@ -3,7 +3,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "storage/archive/backup_format.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 
 /* Everything that decodes bytes of a backup, or of a folder's identity. Checksums would keep the fuzzer at
  * the door, so for whole files they are filled in as if they fitted. The first byte chooses what

@@ -2,9 +2,9 @@
 
 #include "base/check.h"
 #include "base/crc32c.h"
-#include "storage/compression.h"
 #include "storage/effect.h"
-#include "storage/range_chunk.h"
+#include "storage/engine/range_chunk.h"
+#include "storage/kv/compression.h"
 #include "storage/range_meta.h"
 
 /* What a node reads of a range from another: its meta and the chunks of its snapshot, whose sizes and

@@ -1,7 +1,7 @@
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
+#include "cluster/node/backup/whole_values.h"
+#include "cluster/node/buckets/regroup.h"
 #include "cluster/node/level.h"
-#include "cluster/node/regroup.h"
-#include "cluster/node/whole_values.h"
 #include "tests/server/fake_node.h"
 
 /* The fake node makes no backups, and restores none. */

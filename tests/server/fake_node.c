@@ -4,15 +4,15 @@
 
 #include "base/check.h"
 #include "cluster/map/map.h"
-#include "cluster/node/backup.h"
+#include "cluster/node/backup/backup.h"
+#include "cluster/node/backup/past.h"
+#include "cluster/node/buckets/regroup.h"
+#include "cluster/node/buckets/usage.h"
 #include "cluster/node/level.h"
-#include "cluster/node/master.h"
-#include "cluster/node/past.h"
-#include "cluster/node/prefetch.h"
-#include "cluster/node/regroup.h"
-#include "cluster/node/survey.h"
-#include "cluster/node/usage.h"
-#include "cluster/node/users.h"
+#include "cluster/node/membership/master.h"
+#include "cluster/node/membership/users.h"
+#include "cluster/node/placement/survey.h"
+#include "cluster/node/read/prefetch.h"
 #include "exec/dispatch/execute.h"
 
 struct node *fake_node_new(void)

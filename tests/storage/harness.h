@@ -2,8 +2,8 @@
 #define TESTS_STORAGE_HARNESS_H
 
 #include "base/buffer.h"
-#include "storage/engine.h"
-#include "storage/folder.h"
+#include "storage/engine/engine.h"
+#include "storage/folder/folder.h"
 #include "tests/storage/appended.h"
 
 /* A small store for tests: folder, log and engine in one thread, every step asked for. Each call

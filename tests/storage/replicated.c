@@ -5,8 +5,8 @@
 #include <stdio.h>
 
 #include "base/hash.h"
-#include "storage/engine_internal.h"
-#include "storage/kv_check.h"
+#include "storage/engine/engine_internal.h"
+#include "storage/engine/kv_check.h"
 
 static void apply(struct replica *replica, struct engine *engine, const struct wal_record *record)
 {

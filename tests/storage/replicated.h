@@ -4,7 +4,7 @@
 #include "sim/sim_clock.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_kv.h"
-#include "storage/engine.h"
+#include "storage/engine/engine.h"
 #include "tests/storage/appended.h"
 
 /* A node's engine in replicated mode, in one thread, with a group of one in place of Raft: an entry is committed when

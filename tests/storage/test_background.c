@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "storage/scrub.h"
+#include "storage/engine/scrub.h"
 #include "tests/storage/replicated.h"
 
 /* What an engine does beside its owner's reads and writes. */

@@ -5,7 +5,7 @@
 #include <time.h>
 
 #include "base/io.h"
-#include "storage/checkpoint.h"
+#include "storage/checkpoint/checkpoint.h"
 
 /* The checkpoint's thread looks for room on the disk, and the owner asks for more meanwhile. */
 

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "base/units.h"
-#include "storage/engine_internal.h"
+#include "storage/engine/engine_internal.h"
 #include "tests/storage/harness.h"
 #include "tests/temp_folder.h"
 

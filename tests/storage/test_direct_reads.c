@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "storage/direct_reads.h"
+#include "storage/engine/direct_reads.h"
 #include "tests/storage/harness.h"
 #include "tests/temp_folder.h"
 

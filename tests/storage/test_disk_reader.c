@@ -1,4 +1,4 @@
-#include "storage/disk_reader.h"
+#include "storage/engine/disk_reader.h"
 
 #include <criterion/criterion.h>
 

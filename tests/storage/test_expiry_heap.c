@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
-#include "storage/expiry_heap.h"
+#include "storage/memtable/expiry_heap.h"
 
 TestSuite(expiry_heap, .timeout = 600);
 

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
-#include "storage/folder.h"
+#include "storage/folder/folder.h"
 #include "tests/temp_folder.h"
 
 static char root[64];

@@ -10,9 +10,9 @@
 #include <unistd.h>
 
 #include "base/prng.h"
-#include "storage/engine_internal.h"
-#include "storage/kv_lmdb_internal.h"
-#include "storage/range_chunk.h"
+#include "storage/engine/engine_internal.h"
+#include "storage/engine/range_chunk.h"
+#include "storage/lmdb/kv_lmdb_internal.h"
 #include "tests/storage/harness.h"
 
 /* A store on a small disk of its own, which is full again and again, also by files of others. Whoever removes something

@@ -11,8 +11,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "storage/kv.h"
-#include "storage/lmdb_pages.h"
+#include "storage/kv/kv.h"
+#include "storage/lmdb/lmdb_pages.h"
 #include "tests/lib/bare_lmdb.h"
 
 /* A walk over data that is not in memory does not wait for each page, whatever pages the memory of the machine has. */

@@ -7,9 +7,9 @@
 #include <unistd.h>
 
 #include "base/prng.h"
-#include "storage/kv.h"
-#include "storage/kv_check.h"
-#include "storage/scrub.h"
+#include "storage/engine/kv_check.h"
+#include "storage/engine/scrub.h"
+#include "storage/kv/kv.h"
 #include "tests/temp_folder.h"
 
 /* Damaged pages below kv_lmdb: whatever LMDB would do with them, a call comes back with an error, other keys are

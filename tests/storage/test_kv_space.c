@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #include "base/prng.h"
-#include "storage/kv.h"
-#include "storage/kv_check.h"
+#include "storage/engine/kv_check.h"
+#include "storage/kv/kv.h"
 #include "tests/temp_folder.h"
 
 /* Disk space of removed data goes back to the file system, and nothing that anybody can read goes with it. */

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
-#include "storage/kv.h"
+#include "storage/kv/kv.h"
 
 static struct bytes encode(uint8_t *at, uint16_t range, struct bytes key, const struct value *value)
 {

@@ -2,10 +2,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "storage/compression.h"
-#include "storage/expiry_journal.h"
-#include "storage/image.h"
-#include "storage/kv_check.h"
+#include "storage/engine/image.h"
+#include "storage/engine/kv_check.h"
+#include "storage/kv/compression.h"
+#include "storage/kv/expiry_journal.h"
 #include "tests/storage/harness.h"
 
 /* Compression, the expiry journal and flushes in steps, on LMDB. The simulator runs them on its own store. */

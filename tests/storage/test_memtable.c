@@ -6,7 +6,7 @@
 
 #include "base/prng.h"
 #include "base/radix_sort.h"
-#include "storage/memtable.h"
+#include "storage/memtable/memtable.h"
 #include "tests/lib/address_space.h"
 
 static struct bytes key_make(uint8_t *at, uint16_t bucket, const char *text)

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "storage/archive/backup.h"
-#include "storage/engine_internal.h"
-#include "storage/engine_meta.h"
+#include "storage/engine/engine_internal.h"
+#include "storage/kv/engine_meta.h"
 #include "tests/storage/harness.h"
 
 /* A folder's identity, log and bottom store are one fact: whichever of them is lost, emptied, or put back from an older

@@ -4,9 +4,9 @@
 #include "base/check.h"
 #include "base/prng.h"
 #include "base/registry.h"
-#include "storage/compression.h"
-#include "storage/engine_internal.h"
-#include "storage/image.h"
+#include "storage/engine/engine_internal.h"
+#include "storage/engine/image.h"
+#include "storage/kv/compression.h"
 #include "storage/patch.h"
 #include "tests/storage/replicated.h"
 

@@ -3,7 +3,7 @@
 
 #include "base/prng.h"
 #include "storage/effect.h"
-#include "storage/range_chunk.h"
+#include "storage/engine/range_chunk.h"
 #include "storage/range_meta.h"
 
 /* The two codecs of a range: what the store keeps of it, and the chunks it travels in. */

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "storage/disk_reader.h"
+#include "storage/engine/disk_reader.h"
 
 /* The disk reader with its threads, on a file whose pages begin with their numbers. Cached reads hang until the end. */
 

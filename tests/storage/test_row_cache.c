@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/prng.h"
-#include "storage/row_cache.h"
+#include "storage/memtable/row_cache.h"
 #include "tests/storage/harness.h"
 
 /* The row cache alone, and in the engine with prefetching. */

@@ -7,9 +7,9 @@
 
 #include "base/prng.h"
 #include "base/stored.h"
-#include "storage/engine_internal.h"
-#include "storage/engine_meta.h"
-#include "storage/kv_check.h"
+#include "storage/engine/engine_internal.h"
+#include "storage/engine/kv_check.h"
+#include "storage/kv/engine_meta.h"
 #include "storage/patch.h"
 #include "tests/storage/harness.h"
 

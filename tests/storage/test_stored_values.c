@@ -2,8 +2,8 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
-#include "storage/compression.h"
-#include "storage/range_chunk.h"
+#include "storage/engine/range_chunk.h"
+#include "storage/kv/compression.h"
 #include "tests/storage/replicated.h"
 
 /* Snapshots that have values as they are stored. The simulated store trains a dictionary on its first 10 KB. */

@@ -6,8 +6,8 @@
 #include <time.h>
 
 #include "base/check.h"
-#include "storage/engine.h"
-#include "storage/kv_check.h"
+#include "storage/engine/engine.h"
+#include "storage/engine/kv_check.h"
 #include "tests/temp_folder.h"
 
 /* Two engines on LMDB with all their threads: a range is sent from one to the other while both write to other

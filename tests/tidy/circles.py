@@ -10,7 +10,7 @@ import os
 import re
 import sys
 
-from tidy import listed, without_comments
+from tidy import folder_of, listed, without_comments
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 FILES_MAX = 11
@@ -61,14 +61,14 @@ def circles(graph):
 def folder_circles(graph):
     folders = {}
     for path, used in graph.items():
-        folders.setdefault(os.path.dirname(path), set()).update(map(os.path.dirname, used))
+        folders.setdefault(folder_of(path), set()).update(map(folder_of, used))
     return circles(folders)
 
 
 def file_circles(graph):
     """Within each folder, by the names that sources use: headers close none."""
     return circles({path: [other for other in used if other.endswith(".c") and
-                           os.path.dirname(other) == os.path.dirname(path)]
+                           folder_of(other) == folder_of(path)]
                     for path, used in graph.items() if path.endswith(".c")})
 
 
@@ -96,13 +96,13 @@ def main():
     for circle in of_folders:
         print("folders that need each other: " + " ".join(circle))
     for circle in of_files:
-        print("%2d files of %s: %s" % (len(circle), os.path.dirname(circle[0]), " ".join(map(os.path.basename, circle))))
+        print("%2d files of %s: %s" % (len(circle), folder_of(circle[0]), " ".join(map(os.path.basename, circle))))
     if sys.argv[1:2] == ["--edges"]:
         for circle in of_folders + of_files:
             for path, used in graph.items():
                 for other, names in sorted(used.items()):
-                    ends = {path, other} if circle in of_files else set(map(os.path.dirname, (path, other)))
-                    if os.path.dirname(path) == sys.argv[2] and len(ends) == 2 and ends <= set(circle):
+                    ends = {path, other} if circle in of_files else set(map(folder_of, (path, other)))
+                    if folder_of(path) == sys.argv[2] and len(ends) == 2 and ends <= set(circle):
                         print("  %s -> %s: %s" % (path, other, " ".join(sorted(names))))
     return 1 if of_folders or any(len(circle) > FILES_MAX for circle in of_files) else 0
 

@@ -14,20 +14,23 @@ import tempfile
 
 LINES_MAX = 900
 # One idea each, and long: a tree in memory, the one on disk; and tests, which nobody reads from end to end.
-LINES_MORE = {"storage/kv_lmdb.c": 1100, "tests/": 1500}
+LINES_MORE = {"storage/lmdb/kv_lmdb.c": 1100, "tests/": 1500}
 COLUMNS_MAX = 120
 
 # The layers, from the lowest up: a folder includes its own headers, those of `base`, and what is named here, a whole
 # folder or one header. It may name only what stands above it in this table, so there is no circle.
-STORE = "wal storage storage/archive "
+KV = "storage storage/memtable storage/kv "
+ENGINE = KV + "wal storage/folder storage/lmdb storage/runs storage/checkpoint storage/engine "
+STORE = ENGINE + "storage/archive "
 CORES = "cluster/map cluster/raft cluster/swim cluster/net "
 NODE = STORE + CORES + "cluster/ring cluster/replica cluster/node "
 TYPES = "types types/collection/collection.h types/collection/stream.h types/collection/paged_string.h "
-NODE_API = "".join("cluster/node/%s.h " % name for name in "node bucket level marks membership read request txn".split())
-CALL = STORE + TYPES + NODE_API + "resp exec/wire cluster/node/past.h cluster/node/chore.h " \
-    "cluster/node/whole_values.h " \
-    "cluster/node/prefetch.h cluster/node/keepalive.h cluster/node/read_index.h " \
-    "cluster/node/regroup.h cluster/node/usage.h cluster/node/users.h "
+NODE_API = "".join("cluster/node/%s.h " % name for name in "node level buckets/bucket membership/membership read/read "
+                   "rpc/request txn/marks txn/txn".split())
+CALL = STORE + TYPES + NODE_API + "resp exec/wire cluster/node/backup/past.h cluster/node/chore.h " \
+    "cluster/node/backup/whole_values.h " \
+    "cluster/node/read/prefetch.h cluster/node/keepalive.h cluster/node/read/read_index.h " \
+    "cluster/node/buckets/regroup.h cluster/node/buckets/usage.h cluster/node/membership/users.h "
 EXEC = CALL + "exec/call exec/dispatch "
 ACL = "modules/acl modules/acl/rules/acl.h "
 MODULES = EXEC + ACL + "modules/pubsub modules/pubsub/core/pubsub.h modules/quota modules/quota/ledger " \
@@ -41,11 +44,18 @@ FOLDERS = {
     "base": "",
     "tls": "",
     "wal": "",
-    "storage": "wal",
+    "storage": "",
+    "storage/folder": "wal",
+    "storage/memtable": "wal storage",
+    "storage/kv": "wal storage storage/memtable",
+    "storage/lmdb": KV + "storage/folder",
+    "storage/runs": KV,
+    "storage/checkpoint": KV + "wal storage/runs",
+    "storage/engine": ENGINE,
     "cluster/map": "",
-    "storage/archive": "wal storage cluster/map/bucket_record.h cluster/map/members.h",
+    "storage/archive": ENGINE + "cluster/map/bucket_record.h cluster/map/members.h",
     "types": "",
-    "types/collection": "storage/effect.h storage/index_id.h storage/memtable.h storage/range_check.h",
+    "types/collection": "storage/effect.h storage/index_id.h storage/memtable/memtable.h storage/kv/range_check.h",
     "types/rdb": TYPES,
     "types/bloom": TYPES + "types/collection/form.h types/collection/internal.h types/rdb",
     "types/json": TYPES + "types/collection/form.h types/collection/internal.h types/rdb",
@@ -109,10 +119,10 @@ FOLDERS = {
 
 # A library that is not the system's is known to the files named here and to no others.
 THIRD_PARTY = {
-    "lmdb.h": r"storage/kv_lmdb_internal\.h|bench/engine_lmdb\.c|tests/lib/bare_lmdb\.h",
+    "lmdb.h": r"storage/lmdb/kv_lmdb_internal\.h|bench/engine_lmdb\.c|tests/lib/bare_lmdb\.h",
     "liburing.h": r"wal/disk_uring\.c|server/loop/uring\.c",
     "jansson.h": r"(server/(http/(txn|own)|observe/report)|cli/[\w/]+)\.[ch]|bench/report\w*\.c|tests/.*",
-    "sodium.h": r"storage/(kv_lmdb_long|archive/encryption)\.c|cli/backup/s3_sign\.c|server/core/auth\.c|modules/acl/rules/password\.c|cluster/net/\w+\.[ch]",
+    "sodium.h": r"storage/(lmdb/kv_lmdb_long|archive/encryption)\.c|cli/backup/s3_sign\.c|server/core/auth\.c|modules/acl/rules/password\.c|cluster/net/\w+\.[ch]",
     "nng/": r"cluster/net/\w+\.[ch]",
     "seccomp.h": r"server/seccomp\.c",
     "openssl/": r"tls/\w+\.[ch]|modules/lua/sandbox/sha1\.c|cli/backup/s3_sign\.c|tests/.*",
@@ -122,8 +132,8 @@ THIRD_PARTY = {
     "libstemmer.h": r"modules/search/core/words\.c|tests/.*",
     "utf8proc.h": r"modules/search/core/words\.c",
     "zlib.h": r"cli/migration/unpack\.c",
-    "zstd.h": r"storage/archive/backup_format\.c|cli/migration/unpack\.c|storage/compression\.h",
-    "zdict.h": r"storage/compression\.c",
+    "zstd.h": r"storage/archive/backup_format\.c|cli/migration/unpack\.c|storage/kv/compression\.h",
+    "zdict.h": r"storage/kv/compression\.c",
     "zstd_errors.h": r"storage/archive/backup_format\.c",
     "histedit.h": r"cli/client/prompt_editor\.c",
     "curl/curl.h": r"cli/(common/client_http|backup/s3)\.c",
@@ -241,10 +251,15 @@ def without_comments(text):
     return re.sub(r"/\*.*?\*/|//[^\n]*|\"(?:\\.|[^\"\\\n])*\"|'(?:\\.|[^'\\\n])*'", blank, text, flags=re.S)
 
 
+def folder_of(path):
+    """The subfolders of cluster/node all work on `struct node`, so the rules take them as one folder."""
+    return "cluster/node" if path.startswith("cluster/node/") else os.path.dirname(path)
+
+
 def may_include(path, header):
-    folder = os.path.dirname(path)
+    folder = folder_of(path)
     allowed = FOLDERS.get(folder, "").split() + [folder, "base"]
-    return path.startswith("tests/") or header in allowed or os.path.dirname(header) in allowed
+    return path.startswith("tests/") or header in allowed or folder_of(header) in allowed
 
 
 def check_includes(root, path, text):
@@ -260,7 +275,7 @@ def check_includes(root, path, text):
                 problem(path, number, "%s does not exist" % name)
             elif "/" not in name:
                 problem(path, number, "includes are written from the root of the repository: %s" % name)
-            if "_internal." in name and os.path.dirname(name) != os.path.dirname(path) and \
+            if "_internal." in name and folder_of(name) != folder_of(path) and \
                     not path.startswith("tests/%s/" % name.split("/")[0]):
                 problem(path, number, "%s is private to its folder" % name)
             continue
@@ -460,7 +475,7 @@ def check(root):
 
 def self_test():
     planted = {
-        "base/up.c": ('#include "storage/kv.h"\n', "may not include"),
+        "base/up.c": ('#include "storage/kv/kv.h"\n', "may not include"),
         "cluster/raft/side.c": ('#include "cluster/swim/swim.h"\n', "may not include"),
         "wal/other.c": ("#include <lmdb.h>\n", "belongs in"),
         "wal/strange.c": ("#include <strange.h>\n", "is it the system's"),

@@ -1,7 +1,7 @@
 #ifndef TYPES_COLLECTION_CHECK_H
 #define TYPES_COLLECTION_CHECK_H
 
-#include "storage/range_check.h"
+#include "storage/kv/range_check.h"
 
 /* Checks the structure of the collections of one range: every value can be decoded, every page and string that a
  * collection refers to exists exactly once, the counts in headers and pages agree with the leaves, and every *part* (a

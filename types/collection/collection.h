@@ -2,7 +2,7 @@
 #define TYPES_COLLECTION_COLLECTION_H
 
 #include "storage/effect.h"
-#include "storage/memtable.h"
+#include "storage/memtable/memtable.h"
 #include "types/collection/hints.h"
 
 /* How values other than plain strings are laid out in a key-value store. Pure: all reads and writes go

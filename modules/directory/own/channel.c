@@ -1,9 +1,9 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cluster/node/bucket.h"
-#include "cluster/node/membership.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/membership/membership.h"
+#include "cluster/node/txn/txn.h"
 #include "modules/directory/own/internal.h"
 
 /* Messages from range to range, each taken once and in order, whatever becomes of leaders and connections.

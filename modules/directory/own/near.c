@@ -1,6 +1,6 @@
 #include "base/check.h"
-#include "cluster/node/bucket.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/directory/own/internal.h"
 
 /* Which vertices are near each other: by the members that shall lead them. What a message takes within a machine, a

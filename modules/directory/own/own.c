@@ -4,8 +4,8 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "cluster/node/bucket.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/directory/own/internal.h"
 
 /* ---- objects, vertices and epochs ---- */

@@ -2,8 +2,8 @@
 #define MODULES_DIRECTORY_OWN_OWN_H
 
 #include "cluster/node/node.h"
-#include "cluster/node/read.h"
-#include "cluster/node/request.h"
+#include "cluster/node/read/read.h"
+#include "cluster/node/rpc/request.h"
 #include "exec/wire/wire.h"
 
 /* The exclusive right to the keys of directory buckets, which moves to whoever uses them, with their values.

@@ -2,9 +2,9 @@
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "cluster/node/bucket.h"
-#include "cluster/node/membership.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/membership/membership.h"
+#include "cluster/node/txn/txn.h"
 #include "modules/directory/own/internal.h"
 
 /* A step of the trees: something happens to an object at a range, and what follows from it is stored and sent in the

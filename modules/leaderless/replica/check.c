@@ -1,4 +1,4 @@
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* Invariants of a node's part in data without a leader, between two turns. Nothing is read from the store, as that

@@ -2,8 +2,8 @@
 
 #include "base/logger.h"
 #include "base/units.h"
-#include "cluster/node/membership.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/membership/membership.h"
+#include "cluster/node/txn/txn.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* The time in stamps.

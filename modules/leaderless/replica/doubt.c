@@ -1,6 +1,6 @@
 #include "base/logger.h"
-#include "cluster/node/membership.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/membership/membership.h"
+#include "cluster/node/txn/txn.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* A replica that has lost records which it had acknowledged says "nothing" where there was something, and a majority

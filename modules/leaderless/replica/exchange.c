@@ -1,6 +1,6 @@
 #include <stdlib.h>
 
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "exec/wire/wire.h"
 #include "modules/leaderless/replica/internal.h"
 

@@ -1,10 +1,11 @@
-#include "cluster/node/bucket.h"
+#include "cluster/node/buckets/bucket.h"
 #include "modules/leaderless/replica/internal.h"
 
-/* A number of a dropped bucket is given to another one in a later generation of numbers (cluster/node/numbers.c). This
- * node's records are all of one generation, which it notes beside them. When another has begun, those of dropped
- * buckets go first; until none is left, there is nothing here of a bucket that has one of their numbers now, and
- * nothing is written there or compared with others. Buckets that keep their numbers go on meanwhile.
+/* A number of a dropped bucket is given to another one in a later generation of numbers
+ * (cluster/node/buckets/numbers.c). This node's records are all of one generation, which it notes beside them. When
+ * another has begun, those of dropped buckets go first; until none is left, there is nothing here of a bucket that has
+ * one of their numbers now, and nothing is written there or compared with others. Buckets that keep their numbers go on
+ * meanwhile.
  *
  * What was written before this node heard of the new generation comes into the store before the walk begins, and a walk
  * that has found something is followed by another one. */

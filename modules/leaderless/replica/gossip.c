@@ -1,6 +1,6 @@
 #include <stdlib.h>
 
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* Buckets of mode gossip: what is read and written is this node's own record of the key, and the other replicas hear of

@@ -2,7 +2,7 @@
 
 #include "base/codec.h"
 #include "base/hash.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* Hinted handoff (DeCandia and others 2007): for each other replica the keys whose record it has not confirmed. A hint

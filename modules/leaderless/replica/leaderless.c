@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "cluster/node/bucket.h"
+#include "cluster/node/buckets/bucket.h"
 #include "modules/leaderless/replica/internal.h"
 
 bool leaderless_concerns(const struct node *node, uint16_t bucket)

@@ -2,8 +2,8 @@
 #define MODULES_LEADERLESS_REPLICA_LEADERLESS_H
 
 #include "cluster/node/node.h"
-#include "cluster/node/read.h"
-#include "cluster/node/request.h"
+#include "cluster/node/read/read.h"
+#include "cluster/node/rpc/request.h"
 #include "modules/leaderless/gossip/record.h"
 
 /* Data without a leader: buckets of mode quorum and gossip.

@@ -1,5 +1,5 @@
-#include "cluster/node/bucket.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/replica/internal.h"
 
 #include "base/codec.h"

@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
-#include "cluster/node/bucket.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/replica/internal.h"
 
 #include "base/codec.h"

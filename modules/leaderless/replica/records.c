@@ -1,9 +1,9 @@
 
 #include "base/codec.h"
 #include "base/hash.h"
-#include "cluster/node/bucket.h"
-#include "cluster/node/membership.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/membership/membership.h"
+#include "cluster/node/txn/txn.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* This node's records: what it has written or heard of, merged. They are in the node's local range, under the number of

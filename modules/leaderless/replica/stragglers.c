@@ -1,6 +1,6 @@
 #include <stdlib.h>
 
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* A quorum write ends when a majority has it. Its coordinator then waits a little longer for the other replicas, and

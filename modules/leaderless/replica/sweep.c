@@ -1,6 +1,6 @@
 #include <stdlib.h>
 
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* While the voters of a range change, old and new ones decide together, and the range's leader sees to it that a

@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
-#include "cluster/node/membership.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/membership/membership.h"
+#include "cluster/node/txn/txn.h"
 #include "modules/leaderless/replica/internal.h"
 
 /* A slow walk over this node's records, which finds what nobody needs any more.

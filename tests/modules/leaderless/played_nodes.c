@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "cluster/node/bucket.h"
-#include "cluster/node/txn.h"
+#include "cluster/node/buckets/bucket.h"
+#include "cluster/node/txn/txn.h"
 
 struct played played;
 

@@ -3,7 +3,7 @@
 
 #include "base/prng.h"
 #include "cluster/map/bucket_record.h"
-#include "cluster/node/membership.h"
+#include "cluster/node/membership/membership.h"
 #include "modules/leaderless/replica/leaderless.h"
 
 /* Several nodes as modules/leaderless/replica sees them, in the hands of a test: who votes, what is durable, which
