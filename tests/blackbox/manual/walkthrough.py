@@ -29,7 +29,6 @@ from lib import DURAMEN, SOURCE, labels, own_environment, skip, temp_folder  # n
 
 TEST_LABELS = ["cluster"]
 
-CLONE = "git clone <repository-url> duramen && cd duramen"
 END = "-- ended with"
 NOTES = re.compile(r"^(bash: line \d+: +\d+ (Killed|Terminated)|waiting up to) .*\n|^.*\r\x1b\[K", re.M)
 STEPS = re.compile(r"^```(\w*)\n(.*?)\n```$|<(http://127\.0\.0\.1:\d+/)>", re.M | re.S)
@@ -100,7 +99,7 @@ class Reader:
         self.commands = self.pages = 0
 
     def start(self, block, page):
-        self.first.type(block.replace(CLONE, self.clone))
+        self.first.type(self.clone + "\n" + block)
         ready = self.first.read_until(r"^ready .*(?=\n)", 600)[0]
         check(ready in page, "the page does not show", ready)
         self.first.ignore_the_rest()
