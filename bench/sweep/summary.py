@@ -1,4 +1,4 @@
-"""What the sweep's rows say together: the figures, the rows that grow, the worst rows, and the picture."""
+"""What the sweep's rows say together: the figures, the rows that grow, the worst and the best rows, and the picture."""
 
 import dataclasses
 import statistics
@@ -10,7 +10,7 @@ from bench.sweep.stages import REST, STAGES
 
 FLOOR = 0.5
 LOGARITHM = 2  # from 100 to 10,000 a logarithm doubles
-WORST = 10
+SHOWN = 10  # of the worst rows, and of the best
 
 
 @dataclasses.dataclass(frozen=True)
@@ -64,6 +64,12 @@ def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
     return ["", *("| " + " | ".join(cells) + " |" for cells in (heads, ["---"] * len(heads), *rows)), ""]
 
 
+def results_table(results: Sequence[Result]) -> list[str]:
+    return table(["row", "ratio", "Duramen, µs", "peer, µs", "WAL, bytes", "AOF, bytes"],
+                 [[f"`{result.label()}`", *map(figure, (result.ratio(), result.ours.cpu_us, result.peer.cpu_us)),
+                   f"{result.ours.logged:,.0f}", f"{result.peer.logged:,.0f}"] for result in results])
+
+
 def lines(rows: Sequence[Sequence[Result]]) -> list[str]:
     """As Markdown. Each of `rows` has the results of one row, by size."""
     results = sorted((result for sizes in rows for result in sizes), key=Result.ratio)
@@ -71,13 +77,14 @@ def lines(rows: Sequence[Sequence[Result]]) -> list[str]:
         return []
     low = sum(result.ratio() < FLOOR for result in results)
     growing = sorted(filter(Growth.is_faster, map(growth_of, rows)), key=lambda growth: growth.cpu[1] / growth.cpu[0])
-    worst = sorted((min(sizes, key=Result.ratio) for sizes in rows), key=Result.ratio)[:WORST]
+    worst = sorted((min(sizes, key=Result.ratio) for sizes in rows), key=Result.ratio)[:SHOWN]
+    best = sorted((max(sizes, key=Result.ratio) for sizes in rows), key=Result.ratio, reverse=True)[:SHOWN]
     return [
         "", f"The geometric mean of {len(results)} ratios is {statistics.geometric_mean(map(Result.ratio, results)):.2f}; "
         f"{low} of them ({low / len(results):.1%}) are below {FLOOR}. The worst rows, each at its worst size:",
-        *table(["row", "ratio", "Duramen, µs", "peer, µs", "WAL, bytes", "AOF, bytes"],
-               [[f"`{result.label()}`", *map(figure, (result.ratio(), result.ours.cpu_us, result.peer.cpu_us)),
-                 f"{result.ours.logged:,.0f}", f"{result.peer.logged:,.0f}"] for result in worst]),
+        *results_table(worst),
+        "The best rows, each at its best size:",
+        *results_table(best),
         f"In {len(growing)} of {len(rows)} rows, CPU time or WAL grows over {LOGARITHM} times as much as the peer's"
         f" ({sum(growth.is_whole for growth in growing)} of them send, return or store whole values)."
         " From the smallest size to the largest:",

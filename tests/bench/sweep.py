@@ -106,7 +106,8 @@ def test_summary():
     lines = summary.lines(rows)
     check("10 ratios is 1.41; 1 of them (10.0%)" in lines[1], lines[1])
     named = [line.split("`")[1] for line in lines if "`" in line]
-    check(named[0] == "linear-10000" and named[len(rows):] == ["linear", "whole", "logs"], named)
+    check(named[0] == "linear-10000" and named[len(rows)] == "whole-100", named)
+    check(named[2 * len(rows):] == ["linear", "whole", "logs"], named)
     check([line.split("`")[1] for line in lines if line.endswith("| yes |")] == ["whole"], lines)
     check(summary.growth_of(row("scan", (1, 1), sizes=(200, 20000))).cpu[0] > 30, "the same time for fewer keys is growth")
     picture = xml.dom.minidom.parseString(chart.draw_distribution([0.0001, 1, 1.1, 1000], "title", "footer"))
