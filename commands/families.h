@@ -43,6 +43,8 @@ extern const struct command commands_zset[];
 extern const struct command commands_zset_combine[];
 extern const struct command commands_zset_range[];
 
+extern struct module hyperloglog_module;
+
 /* Adds these to the command table, with the transaction and exactly-once commands. A second call does nothing. */
 void commands_register(void);
 /* Fills the table of modules; commands_register() calls this. */

@@ -4,6 +4,7 @@
 #include "commands/families.h"
 #include "exec/call/collections.h"
 #include "exec/call/mode.h"
+#include "exec/call/module.h"
 #include "exec/call/strings.h"
 #include "types/hll.h"
 
@@ -13,7 +14,16 @@
  * which waits for the disk, needs a leader and ends a WATCH. The node remembers counts in memory instead, by key and
  * version. So no write has to know of them. */
 
-enum { BYTES_PER_STEP = 16 };
+enum { BYTES_PER_STEP = 16, COUNT_PAIRS = 4096 };
+
+struct known_counts {
+    struct hll_count {
+        uint64_t name;
+        int64_t count;
+    } pairs[COUNT_PAIRS][2]; /* the newer of a pair first */
+};
+
+struct module hyperloglog_module = {.state_size = sizeof(struct known_counts)};
 
 /* Both reply with an error if they return false. */
 static bool check_header(struct call *call, struct bytes string)
@@ -177,7 +187,8 @@ static bool count_key(struct call *call, struct bytes key, int64_t *count_out)
         return false;
     }
     uint64_t name = name_of(call, key, value.version);
-    struct hll_count *pair = call->host->hll_counts[name % HLL_COUNT_PAIRS];
+    struct hll_count *pair =
+        MODULE_STATE(call->host, hyperloglog_module, struct known_counts).pairs[name % COUNT_PAIRS];
     for (int i = 0; i < 2 && name != 0; i++) {
         if (pair[i].name != name) continue;
         *count_out = pair[i].count;

@@ -1,11 +1,13 @@
 #include "commands/families.h"
 #include "exec/call/build.h"
+#include "exec/call/crossings.h"
 #include "exec/call/leaf_hints.h"
 #include "exec/call/module.h"
 #include "exec/call/part_store.h"
 #include "exec/call/waiter.h"
 #include "exec/call/watch.h"
 #include "exec/dispatch/key_counts.h"
+#include "exec/dispatch/once.h"
 #include "modules/acl/rights.h"
 #include "modules/acl/users_news.h"
 #include "modules/buckets/auto_gather.h"
@@ -37,7 +39,8 @@ static struct module *const in_turn_order[] = {&users_module, &quota_module, &ti
     &job_module, &changefeed_module, &lua_module, &cursor_module, &key_counts_module, &chore_module,
     &build_module, &restore_module, &log_fetch_module, &together_module, &quota_request_module,
     &layout_module, &auto_gather_module, &databases_module, &reclaim_module, &coordinator_module,
-    &mover_module, &regroup_range_module, &leaf_hints_module, &migration_module, &search_module};
+    &mover_module, &regroup_range_module, &leaf_hints_module, &migration_module, &search_module,
+    &crossings_module, &once_module, &hyperloglog_module};
 
 /* The modules that have a close(). A module closes before those that it uses. */
 static const struct module *const in_closing_order[] = {&quota_module, &pubsub_module,
@@ -63,6 +66,7 @@ void modules_register(void)
         .quota_is_awaited = quota_is_awaited,
         .quota_note_garbage = quota_note_garbage,
         .quota_has_room = quota_has_room,
+        .quota_refusal = quota_refusal,
         .may_publish = messages_may_publish,
         .put_mark = outbox_put_mark,
         .abandon = outbox_abandon,

@@ -407,8 +407,6 @@ static int open_node(struct server *server, struct folder *folder)
         .unwatch = loop_unwatch};
     err = errands_open(&server->op, &executables);
     module_register(&secret_module);
-    module_register(&sentinel_module);
-    module_register(&drain_module);
     if (err != OK || server->op.users == NULL || op_messages(&server->op) == NULL)
         return SERVER_FAIL(EXIT_FAILED, "out of memory");
     uint32_t classes;
@@ -635,6 +633,7 @@ int server_run(struct server_config *config, struct process *process)
 {
     uint64_t began_ns = clock_now_ns();
     int code = 0;
+    operations_register(); /* a start that fails closes the modules, too */
     do {
         code = run_once(config, process, began_ns, code == EXIT_DROPPED);
     } while (code == EXIT_AGAIN || code == EXIT_DROPPED);

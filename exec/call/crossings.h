@@ -9,6 +9,14 @@
  * Each node counts from its start, or from the bucket's last switch. Clients of Redis Cluster expect nothing across
  * slots, and are left out. */
 
+struct crossings {
+    uint64_t of[CROSSINGS];
+    uint64_t split_writes; /* that this node has sent to several ranges, in any layout */
+    uint32_t generation, switched; /* of the bucket's number, and its layout */
+};
+
+extern struct module crossings_module;
+
 /* At the client's node, for a command that is being routed. */
 void crossings_check_command(const struct call *call);
 /* Counts a running command that turns out to need another range or bucket. */

@@ -34,23 +34,35 @@ struct cursor {
     uint8_t place[]; /* u16 bucket, u16 range, u32 node_bucket_switched(), key */
 };
 
+struct cursors {
+    struct table by_id;
+    struct list open, used; /* the oldest first */
+    size_t open_bytes;
+};
+
+static struct cursors *cursors_of(const struct op_host *host)
+{
+    return &MODULE_STATE(host, cursor_module, struct cursors);
+}
+
 static bool is_open(const struct op_host *host, const struct cursor *cursor)
 {
-    return cursor->by_use.list == &host->cursors.open;
+    return cursor->by_use.list == &cursors_of(host)->open;
 }
 
 static void unlist(struct op_host *host, struct cursor *cursor)
 {
-    if (is_open(host, cursor)) host->cursors.open_bytes -= sizeof *cursor + cursor->size;
+    if (is_open(host, cursor)) cursors_of(host)->open_bytes -= sizeof *cursor + cursor->size;
     list_remove(&cursor->by_use);
 }
 
 static void cursor_free(struct op_host *host, struct cursor *cursor)
 {
-    table_remove(&host->cursors.by_id, &cursor->by_id);
+    table_remove(&cursors_of(host)->by_id, &cursor->by_id);
     unlist(host, cursor);
     free(cursor);
-    ASSERT(host->cursors.by_id.count == host->cursors.open.count + host->cursors.used.count);
+    ASSERT(cursors_of(host)->by_id.count ==
+        cursors_of(host)->open.count + cursors_of(host)->used.count);
 }
 
 /* Makes the cursor the newest of its list, and frees the oldest ones that this leaves no room for. */
@@ -58,14 +70,14 @@ static void enlist(struct op_host *host, struct cursor *cursor, struct list *lis
 {
     unlist(host, cursor);
     list_append(list, &cursor->by_use);
-    if (is_open(host, cursor)) host->cursors.open_bytes += sizeof *cursor + cursor->size;
-    while (host->cursors.used.count > USED_MAX || host->cursors.open_bytes > OPEN_BYTES_MAX)
+    if (is_open(host, cursor)) cursors_of(host)->open_bytes += sizeof *cursor + cursor->size;
+    while (cursors_of(host)->used.count > USED_MAX || cursors_of(host)->open_bytes > OPEN_BYTES_MAX)
         cursor_free(host, LIST_HEAD_OF(list, struct cursor, by_use));
 }
 
 static struct cursor *cursor_of(struct op_host *host, uint64_t id)
 {
-    return CONTAINER_OR_NULL(table_find(&host->cursors.by_id, id), struct cursor, by_id);
+    return CONTAINER_OR_NULL(table_find(&cursors_of(host)->by_id, id), struct cursor, by_id);
 }
 
 /* Finds a cursor and makes it the newest; NULL: there is none. */
@@ -73,18 +85,18 @@ static struct cursor *cursor_use(struct op_host *host, uint64_t id)
 {
     struct cursor *cursor = cursor_of(host, id);
     if (cursor == NULL) return NULL;
-    enlist(host, cursor, cursor->is_shared ? &host->cursors.open : &host->cursors.used);
+    enlist(host, cursor, cursor->is_shared ? &cursors_of(host)->open : &cursors_of(host)->used);
     return cursor;
 }
 
 /* Takes a cursor that is not in the table yet. False: no memory, and it is freed. */
 static bool cursor_add(struct op_host *host, struct cursor *cursor, uint64_t id)
 {
-    if (cursor == NULL || !table_insert(&host->cursors.by_id, &cursor->by_id, id)) {
+    if (cursor == NULL || !table_insert(&cursors_of(host)->by_id, &cursor->by_id, id)) {
         free(cursor);
         return false;
     }
-    enlist(host, cursor, &host->cursors.open);
+    enlist(host, cursor, &cursors_of(host)->open);
     return true;
 }
 
@@ -110,7 +122,7 @@ uint64_t cursor_keep(struct op_host *host, uint16_t bucket, const struct node_po
     if (other == NULL) return cursor_add(host, cursor, id) ? id : 0;
     free(cursor);
     other->is_shared = is_open(host, other);
-    enlist(host, other, &host->cursors.open);
+    enlist(host, other, &cursors_of(host)->open);
     return id;
 }
 
@@ -201,14 +213,15 @@ static void cursor_told(struct op_host *host, uint16_t from, struct bytes messag
 
 static void cursors_close(struct op_host *host)
 {
-    LIST_EACH (&host->cursors.open, struct cursor, by_use, cursor)
+    LIST_EACH (&cursors_of(host)->open, struct cursor, by_use, cursor)
         cursor_free(host, cursor);
-    LIST_EACH (&host->cursors.used, struct cursor, by_use, cursor)
+    LIST_EACH (&cursors_of(host)->used, struct cursor, by_use, cursor)
         cursor_free(host, cursor);
-    table_deinit(&host->cursors.by_id);
+    table_deinit(&cursors_of(host)->by_id);
 }
 
 struct module cursor_module = {.close = cursors_close,
     .message = cursor_told,
     .message_first = CURSOR_WORD,
-    .message_last = CURSOR_WORD};
+    .message_last = CURSOR_WORD,
+    .state_size = sizeof(struct cursors)};

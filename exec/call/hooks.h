@@ -59,6 +59,8 @@ struct exec_hooks {
         struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);
     /* Returns whether so many more bytes fit into the bucket without evictions. Also for a host without quotas. */
     bool (*quota_has_room)(struct op_host *host, uint16_t bucket, size_t bytes);
+    /* Returns the text of the last ANSWER_OVER_QUOTA, which EXEC repeats. */
+    const char *(*quota_refusal)(const struct op_host *host);
 
     /* Pub/sub. */
     bool (*may_publish)(const struct call *call);

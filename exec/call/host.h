@@ -22,7 +22,7 @@ struct stats_sink; /* exec/call/stats.h */
 /* The Redis release whose commands these are; clients and scripts look at it to know what they may send. */
 #define REDIS_COMPATIBLE_VERSION "7.4.0"
 
-enum { MODULES_MAX = 40, MODULE_STATE_SIZE = 32, TIMER_SLOTS = 1024, HLL_COUNT_PAIRS = 4096 };
+enum { MODULES_MAX = 48, MODULE_STATES_SIZE = 288 << 10, TIMER_SLOTS = 1024 };
 
 /* The waiters that sleep: exec/call/waiter.c. */
 struct timers {
@@ -122,19 +122,12 @@ struct op_host {
     struct list waiters; /* exec/call/waiter.h */
     uint64_t hash_seed; /* op_hash_seed()'s; 0: not drawn yet */
     struct read_phases *phases; /* exec/dispatch/read_phase.h; NULL: it has none */
-    struct {
-        struct table by_id;
-        struct list open, used; /* the oldest first */
-        size_t open_bytes;
-    } cursors; /* of SCAN */
     struct encoding_limits encodings; /* for OBJECT ENCODING */
     struct {
         bool used; /* some command has waited for keys */
         uint64_t count; /* of this node's clients that wait now */
         uint64_t arrival; /* the last stamp that was given to a parked RPC */
     } blocks; /* exec/dispatch/block.c's */
-    struct watches *watches; /* exec/call/watch.c's; NULL: none yet, or the host is closed */
-    uint32_t *once_tags; /* by range: the hash tag of its hidden keys; exec/dispatch/once.c's */
     struct buffer outbox; /* what the commands that run now will publish: modules/pubsub/outbox.c */
     /* ACL LOG entries of the running command, if its client is on another node. They travel with the reply. */
     struct buffer denials;
@@ -143,22 +136,10 @@ struct op_host {
     /* While a front end runs commands back to back: when the last one ended, and so the next one begins. Else 0. */
     uint64_t lap_ns;
     struct quotas *quotas; /* modules/quota/quota.h's; NULL: no bucket has one */
-    char quota_refusal[200]; /* the text of the last ANSWER_OVER_QUOTA, which EXEC repeats */
     uint32_t forget_after_ms; /* for buckets without leaders; 0: their default */
-    struct range_counts *key_counts; /* by range; exec/dispatch/key_counts.c's */
-    struct crossings {
-        uint64_t of[CROSSINGS];
-        uint64_t split_writes; /* that this node has sent to several ranges, in any layout */
-        uint32_t generation, switched; /* of the bucket's number, and its layout */
-    } crossings[NODE_BUCKETS_MAX]; /* exec/call/crossings.h */
-    /* exec/call/module.h */
-    _Alignas(uint64_t) unsigned char module_states[MODULES_MAX][MODULE_STATE_SIZE];
     union host_scratch scratch[1 + READ_PHASE_THREADS_MAX];
     struct timers timers;
-    struct hll_count {
-        uint64_t name;
-        int64_t count;
-    } hll_counts[HLL_COUNT_PAIRS][2]; /* commands/hyperloglog.c's; the newer of a pair first */
+    alignas(uint64_t) unsigned char module_states[MODULE_STATES_SIZE]; /* exec/call/module.h */
 };
 
 /* Returns that of the calling thread. */

@@ -16,7 +16,7 @@
 typedef bool module_request(
     struct op_host *host, struct codec_reader *reader, struct node_execution *execution);
 
-enum { ALL_BUCKETS = NODE_ALL_BUCKETS };
+enum { ALL_BUCKETS = NODE_ALL_BUCKETS, MODULE_STATE_SIZE = 32 };
 
 struct module {
     void (*turn)(struct op_host *host); /* in every turn of the event loop, after node_poll() */
@@ -59,7 +59,8 @@ struct module {
     /* See node_config.decode_lock. At most one module has this function. */
     enum node_lock (*decode_lock)(struct bytes record, uint16_t bucket);
 
-    uint8_t slot; /* in op_host.module_states; set by module_register() */
+    uint32_t state_size; /* of its MODULE_STATE, if that exceeds MODULE_STATE_SIZE */
+    uint32_t state_at; /* in op_host.module_states; 0 until module_register() */
 };
 
 /* Adds a module to the table; a second call does nothing. Modules get their events in the order of registration. No
@@ -78,15 +79,15 @@ bool modules_may_regroup(struct op_host *host, uint16_t range, uint16_t bucket);
 /* Returns whether is_restored() of some module holds. */
 bool modules_is_restored(struct op_host *host, uint16_t range, uint16_t bucket);
 
-/* The module's state in one host: an lvalue of `type`, which is a pointer or a small struct. The state is zero when the
- * host is made, and the module frees what it points to in close(). */
+/* The module's state in one host: an lvalue of `type`. The state is zero when the host is made, and the module frees
+ * what it points to in close(). */
 #define MODULE_STATE(host, module, type) (*(type *)module_state(host, &(module), sizeof(type)))
 
 static inline void *module_state(
     const struct op_host *host, const struct module *module, size_t size)
 {
-    ASSERT(size <= MODULE_STATE_SIZE);
-    return (void *)(uintptr_t)host->module_states[module->slot];
+    ASSERT(size <= MODULE_STATE_SIZE || (size == module->state_size && module->state_at != 0));
+    return (void *)(uintptr_t)&host->module_states[module->state_at];
 }
 
 #endif

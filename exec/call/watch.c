@@ -47,17 +47,20 @@ struct watches {
     size_t remote_bytes; /* of their keys */
 };
 
+/* NULL: there are none yet, or the host is closed. */
+#define WATCHES(host) MODULE_STATE(host, watch_module, struct watches *)
+
 static struct watches *watches_of(struct op_host *host)
 {
-    if (host->watches == NULL) host->watches = calloc(1, sizeof *host->watches);
-    return host->watches;
+    if (WATCHES(host) == NULL) WATCHES(host) = calloc(1, sizeof *WATCHES(host));
+    return WATCHES(host);
 }
 
 static void free_abandoned(struct watches *watches, uint32_t most);
 
 static void watches_close(struct op_host *host)
 {
-    struct watches *watches = host->watches;
+    struct watches *watches = WATCHES(host);
     if (watches == NULL) return;
     free_abandoned(watches, UINT32_MAX);
     for (uint32_t i = 0; watches->remote != NULL && i < REMOTE_WATCHES; i++) {
@@ -67,7 +70,7 @@ static void watches_close(struct op_host *host)
     table_deinit(&watches->absent);
     table_deinit(&watches->known);
     free(watches);
-    host->watches = NULL;
+    WATCHES(host) = NULL;
 }
 
 static uint64_t watch_hash(struct op_host *host, uint16_t bucket, struct bytes key)
@@ -120,7 +123,7 @@ static bool watch_enter(struct op_host *host, struct watch *watch)
     ASSERT(!watch->entered && !watch->touched && watch->base.version == 0);
     watch->term = term_of(host->node, watch->base.bucket, key);
     watch->entered = table_insert(
-        &host->watches->absent, &watch->absent, watch_hash(host, watch->base.bucket, key));
+        &WATCHES(host)->absent, &watch->absent, watch_hash(host, watch->base.bucket, key));
     return watch->entered;
 }
 
@@ -132,10 +135,10 @@ static void watch_leave(struct watches *watches, struct watch *watch)
 
 bool watch_touch(struct op_host *host, uint16_t bucket, struct bytes key)
 {
-    if (host->watches == NULL || host->watches->absent.count == 0) return false;
+    if (WATCHES(host) == NULL || WATCHES(host)->absent.count == 0) return false;
     uint64_t hash = watch_hash(host, bucket, key);
     bool is_watched = false;
-    TABLE_EACH (&host->watches->absent, hash, struct watch, absent, watch) {
+    TABLE_EACH (&WATCHES(host)->absent, hash, struct watch, absent, watch) {
         ASSERT(watch->entered);
         if (watch_is(watch, bucket, key)) is_watched = watch->touched = true;
     }
@@ -173,9 +176,9 @@ static void free_abandoned(struct watches *watches, uint32_t most)
 
 static void watches_turn(struct op_host *host)
 {
-    if (host->watches == NULL) return;
-    free_abandoned(host->watches, SLICE_ARGUMENTS);
-    if (host->watches->abandoned != NULL) host->wake(host->ctx);
+    if (WATCHES(host) == NULL) return;
+    free_abandoned(WATCHES(host), SLICE_ARGUMENTS);
+    if (WATCHES(host)->abandoned != NULL) host->wake(host->ctx);
 }
 
 /* Counts at once, not at the end of the command: a single one may bring a million keys. */
@@ -257,10 +260,10 @@ void watch_forget(struct op_client *client, uint32_t newest)
     for (; newest > 0 && client->watched != NULL; newest--) {
         struct watch *watch = watch_of(client->watched);
         client->watched = watch->base.next;
-        if (client->watched == NULL && client->host->watches != NULL)
-            client->host->watches->clients--;
+        if (client->watched == NULL && WATCHES(client->host) != NULL)
+            WATCHES(client->host)->clients--;
         count_watch(client, watch, false);
-        watch_free(client->host->watches, watch);
+        watch_free(WATCHES(client->host), watch);
     }
 }
 
@@ -269,13 +272,13 @@ void watch_forget_all(struct op_client *client)
     struct op_host *host = client->host;
     client->refused_watch = 0;
     if (client->watched == NULL) return;
-    watch_forget(client, host->watches != NULL ? SLICE_ARGUMENTS : UINT32_MAX);
+    watch_forget(client, WATCHES(host) != NULL ? SLICE_ARGUMENTS : UINT32_MAX);
     struct watch *rest = watch_of(client->watched);
     if (rest == NULL) return;
-    ASSERT(host->watches != NULL);
-    rest->next_abandoned = host->watches->abandoned;
-    host->watches->abandoned = rest;
-    host->watches->clients--;
+    ASSERT(WATCHES(host) != NULL);
+    rest->next_abandoned = WATCHES(host)->abandoned;
+    WATCHES(host)->abandoned = rest;
+    WATCHES(host)->clients--;
     client->watched = NULL;
     if (client->door != NULL && client->door->keeps != NULL)
         client->door->keeps(client, 0 - client->watched_bytes);
@@ -302,14 +305,14 @@ bool watched_bucket_is_gone(const struct op_client *client)
 
 struct watch_counts watch_counts(const struct op_host *host)
 {
-    if (host->watches == NULL) return (struct watch_counts){0};
-    return (struct watch_counts){host->watches->clients, host->watches->known.count};
+    if (WATCHES(host) == NULL) return (struct watch_counts){0};
+    return (struct watch_counts){WATCHES(host)->clients, WATCHES(host)->known.count};
 }
 
 void watch_add_buckets(const struct op_host *host, struct bucket_set *set)
 {
-    for (uint16_t id = 0; host->watches != NULL && id < (uint16_t)NODE_BUCKETS_MAX; id++) {
-        if (host->watches->counts[id] > 0) bucket_set_add(set, id);
+    for (uint16_t id = 0; WATCHES(host) != NULL && id < (uint16_t)NODE_BUCKETS_MAX; id++) {
+        if (WATCHES(host)->counts[id] > 0) bucket_set_add(set, id);
     }
 }
 
@@ -388,8 +391,8 @@ uint64_t watch_absent(struct op_host *host, uint16_t bucket, struct bytes key)
 enum watch_state watch_check_absent(
     struct op_host *host, uint64_t token, uint16_t bucket, struct bytes key)
 {
-    if (token == 0 || host->watches == NULL || host->watches->remote == NULL) return WATCH_LOST;
-    const struct watch *watch = &host->watches->remote[token % REMOTE_WATCHES];
+    if (token == 0 || WATCHES(host) == NULL || WATCHES(host)->remote == NULL) return WATCH_LOST;
+    const struct watch *watch = &WATCHES(host)->remote[token % REMOTE_WATCHES];
     ASSERT_IF(watch->base.token == token, watch->entered);
     if (watch->base.token != token || !watch_is(watch, bucket, key)) return WATCH_LOST;
     if (watch->touched) return WATCH_CHANGED;
@@ -398,7 +401,7 @@ enum watch_state watch_check_absent(
 
 void watch_restore(struct op_host *host, uint64_t token)
 {
-    struct watch *watch = &host->watches->remote[token % REMOTE_WATCHES];
+    struct watch *watch = &WATCHES(host)->remote[token % REMOTE_WATCHES];
     ASSERT(watch->base.token == token);
     watch->touched = false;
 }

@@ -45,17 +45,20 @@ struct range_counts {
     uint64_t remote_ns;
 };
 
+/* By range; NULL: nobody has asked yet. */
+#define RANGE_COUNTS(host) MODULE_STATE(host, key_counts_module, struct range_counts *)
+
 /* Makes room for the databases that exist now. False: no memory. */
 static bool prepare_counts(struct op_host *host)
 {
     uint16_t ids = node_bucket_count(host->node);
     while (!node_is_database(host->node, ids - 1))
         ids--;
-    if (host->key_counts == NULL)
-        host->key_counts = calloc(node_ranges(host->node) + 1, sizeof *host->key_counts);
-    for (uint32_t range = 1; host->key_counts != NULL && range <= node_ranges(host->node);
+    if (RANGE_COUNTS(host) == NULL)
+        RANGE_COUNTS(host) = calloc(node_ranges(host->node) + 1, sizeof *RANGE_COUNTS(host));
+    for (uint32_t range = 1; RANGE_COUNTS(host) != NULL && range <= node_ranges(host->node);
         range++) {
-        struct range_counts *counts = &host->key_counts[range];
+        struct range_counts *counts = &RANGE_COUNTS(host)[range];
         while (counts->buckets.count < ids) {
             struct bucket_counts *added = ARRAY_ADD(&counts->buckets);
             if (added == NULL) return false;
@@ -63,18 +66,18 @@ static bool prepare_counts(struct op_host *host)
             counts->last_state = 0;
         }
     }
-    return host->key_counts != NULL;
+    return RANGE_COUNTS(host) != NULL;
 }
 
 static void key_counts_close(struct op_host *host)
 {
-    for (uint32_t range = 1; host->key_counts != NULL && range <= node_ranges(host->node);
+    for (uint32_t range = 1; RANGE_COUNTS(host) != NULL && range <= node_ranges(host->node);
         range++) {
-        buffer_deinit(&host->key_counts[range].after);
-        free(host->key_counts[range].buckets.at);
+        buffer_deinit(&RANGE_COUNTS(host)[range].after);
+        free(RANGE_COUNTS(host)[range].buckets.at);
     }
-    free(host->key_counts);
-    host->key_counts = NULL;
+    free(RANGE_COUNTS(host));
+    RANGE_COUNTS(host) = NULL;
 }
 
 /* ---- this node's replicas ---- */
@@ -177,7 +180,7 @@ static struct key_count count_local(
 bool key_counts_reply(struct op_host *host, uint16_t range, struct buffer *reply)
 {
     if (!prepare_counts(host)) return false;
-    struct range_counts *counts = &host->key_counts[range];
+    struct range_counts *counts = &RANGE_COUNTS(host)[range];
     bool scanned = scan(host, range, counts, host->turn_ns(host->ctx), 0);
     codec_put_u8(reply, FORWARD_DONE);
     codec_put_u8(reply, scanned);
@@ -221,7 +224,7 @@ static void ask(struct scatter_slot *slot, struct buffer *body)
 
 static bool take(struct scatter_slot *slot, struct codec_reader *reader)
 {
-    struct range_counts *counts = &slot->scatter->host->key_counts[slot->range];
+    struct range_counts *counts = &RANGE_COUNTS(slot->scatter->host)[slot->range];
     bool scanned = codec_get_u8(reader) != 0;
     for (size_t id = 0; id < counts->buckets.count && !codec_at_end(reader); id++) {
         counts->buckets.at[id].remote.keys = codec_get_u64(reader);
@@ -284,7 +287,7 @@ static enum source source_of(const struct call *call, uint64_t began_ns, uint16_
 {
     /* as with DBSIZE, such a client adds up the replies of all nodes */
     if (call->client->adds_up && node_leader_elsewhere(call->node, range) != 0) return SOURCE_NONE;
-    bool replied = call->host->key_counts[range].remote_ns > began_ns;
+    bool replied = RANGE_COUNTS(call->host)[range].remote_ns > began_ns;
     return replied || !node_has(call->node, range) ? SOURCE_REMOTE : SOURCE_LOCAL;
 }
 
@@ -296,7 +299,7 @@ static bool scan_local(const struct call *call, uint64_t began_ns, bool hurries,
     for (; *scanned < node_ranges(host->node); ++*scanned) {
         uint16_t range = (uint16_t)(*scanned + 1);
         if (source_of(call, began_ns, range) == SOURCE_LOCAL &&
-            !scan(host, range, &host->key_counts[range], began_ns, until_ns) && !hurries)
+            !scan(host, range, &RANGE_COUNTS(host)[range], began_ns, until_ns) && !hurries)
             return false;
     }
     return true;
@@ -304,7 +307,7 @@ static bool scan_local(const struct call *call, uint64_t began_ns, bool hurries,
 
 static void add_all(const struct call *call, uint64_t began_ns, struct key_counts *sum)
 {
-    const struct range_counts *all = call->host->key_counts;
+    const struct range_counts *all = RANGE_COUNTS(call->host);
     for (size_t id = 0; id < all[1].buckets.count; id++) {
         uint16_t database = node_database_of(call->node, (uint16_t)id);
         if (database == DATABASES_MAX) continue;

@@ -14,6 +14,7 @@ typedef void module_event(struct op_host *host);
 
 static struct {
     uint8_t count;
+    uint32_t states_size; /* of all registered modules */
     const struct module *all[MODULES_MAX];
     const struct module *const *closing_order;
     /* The events of every turn have NULL-terminated lists of their own, so that a module without them costs nothing. */
@@ -55,7 +56,7 @@ void modules_set_closing_order(const struct module *const *modules)
 
 void module_register(struct module *module)
 {
-    if (module->slot != 0) return;
+    if (module->state_at != 0) return;
     ASSERT(table.count + 1 < MODULES_MAX);
     const struct module *const *closed = table.closing_order;
     while (*closed != NULL && *closed != module) {
@@ -66,8 +67,11 @@ void module_register(struct module *module)
     add_event(table.turn, module->turn);
     add_event(table.tickets, module->tickets);
     add_event(table.ending, module->ending);
-    table.all[table.count] = module;
-    module->slot = ++table.count;
+    table.all[table.count++] = module;
+    uint32_t blocks = module->state_size / MODULE_STATE_SIZE + 1;
+    module->state_at = MODULE_STATE_SIZE + table.states_size;
+    table.states_size += blocks * MODULE_STATE_SIZE;
+    ASSERT(MODULE_STATE_SIZE + table.states_size <= MODULE_STATES_SIZE);
 }
 
 module_request *module_find_request(enum forward_kind kind)
@@ -275,6 +279,4 @@ void op_close(struct op_host *host)
         free(host->scratch[i].spare_search[1]);
         host->scratch[i] = (union host_scratch){0};
     }
-    free(host->once_tags);
-    host->once_tags = NULL;
 }

@@ -7,6 +7,7 @@
 #include "cluster/map/map.h"
 #include "cluster/node/buckets/usage.h"
 #include "exec/call/hooks.h"
+#include "exec/call/module.h"
 #include "exec/call/wait.h"
 #include "exec/wire/versioned_v1.h"
 
@@ -22,6 +23,12 @@
 
 enum { ONCE_WRAPPED = 3 }; /* where the command begins */
 
+struct tags {
+    uint32_t by_range[MAP_RANGES_MAX + 1]; /* 0: not computed yet */
+};
+
+struct module once_module = {.state_size = sizeof(struct tags)};
+
 uint32_t once_tag(uint16_t range, uint32_t ranges)
 {
     for (uint32_t tag = 1;; tag++) {
@@ -34,13 +41,9 @@ uint32_t once_tag(uint16_t range, uint32_t ranges)
 static uint32_t tag_of(struct op_host *host, uint16_t range)
 {
     ASSERT(range >= 1 && range <= node_ranges(host->node));
-    if (host->once_tags == NULL)
-        host->once_tags = calloc(node_ranges(host->node) + 1, sizeof *host->once_tags);
-    uint32_t *known = host->once_tags == NULL ? NULL : &host->once_tags[range];
-    if (known != NULL && *known != 0) return *known;
-    uint32_t tag = once_tag(range, node_ranges(host->node));
-    if (known != NULL) *known = tag;
-    return tag;
+    uint32_t *tag = &MODULE_STATE(host, once_module, struct tags).by_range[range];
+    if (*tag == 0) *tag = once_tag(range, node_ranges(host->node));
+    return *tag;
 }
 
 size_t once_key(

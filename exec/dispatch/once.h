@@ -6,6 +6,7 @@
 /* Exactly-once writes, and a range's own hidden keys. */
 
 extern const struct command commands_once[];
+extern struct module once_module;
 
 /* Writes the key in ONCE_BUCKET under which `range` stores a client's replies, and returns its size. `front` is the
  * front end: 'r' (RESP) or 'h' (HTTP), whose replies differ, in upper case for a user other than `default`. Job ids use

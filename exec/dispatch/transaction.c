@@ -327,7 +327,7 @@ static struct plan check_goes_on(const struct call *call, size_t mark, size_t be
     if (is_cut_short && command_is_of_keys(call->command) && !call->answer.script_error)
         return plan_refuse(call->answer.error, KEYS_UNREACHED_TEXT);
     if (call->answer.error == ANSWER_OVER_QUOTA && call->host->quotas != NULL)
-        return plan_refuse(ANSWER_OVER_QUOTA, call->host->quota_refusal);
+        return plan_refuse(ANSWER_OVER_QUOTA, exec_hooks.quota_refusal(call->host));
     if (call->abort && call->answer.error == ANSWER_FENCED)
         return plan_refuse(ANSWER_FENCED, FENCED_TEXT);
     if (call->abort || (error_is_own_limit(call->answer.error) && !call->answer.script_error)) {

@@ -109,17 +109,22 @@ static int find_excess(struct book *book, const struct node_growth *growth, bool
     return QUOTA_MEASURES;
 }
 
+const char *quota_refusal(const struct op_host *host)
+{
+    return host->quotas->refusal;
+}
+
 static void refuse(struct call *call, struct book *book, int measure)
 {
     struct op_host *host = call->host;
     const char *name = node_bucket_name(call->node, book->bucket);
-    snprintf(host->quota_refusal, sizeof host->quota_refusal,
+    snprintf(host->quotas->refusal, sizeof host->quotas->refusal,
         "command not allowed: bucket '%s' would be over its quota of %lld %s%s; nothing was "
         "changed",
         name != NULL ? name : "", (long long)book->ledger.quota.most.of[measure],
         measure == QUOTA_KEYS ? "keys" : "bytes",
         book->evictor != NULL ? ", whatever is evicted" : "");
-    answer_error(&call->answer, ANSWER_OVER_QUOTA, "%s", host->quota_refusal);
+    answer_error(&call->answer, ANSWER_OVER_QUOTA, "%s", host->quotas->refusal);
     book->refusals++;
 }
 

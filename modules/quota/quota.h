@@ -50,6 +50,7 @@ static inline void quota_tend(struct op_host *host)
 }
 
 /* As struct exec_hooks describes them. */
+const char *quota_refusal(const struct op_host *host);
 void quota_note_garbage(struct op_host *host, uint16_t bucket, uint16_t range, struct bytes chore);
 bool quota_has_room(struct op_host *host, uint16_t bucket, size_t bytes);
 

@@ -54,6 +54,7 @@ struct quotas {
     uint64_t sweep_ns;
     uint32_t sweep_at;
     bool peeks; /* the current command does not count as a use of its key */
+    char refusal[200]; /* the text of the last ANSWER_OVER_QUOTA */
 };
 
 /* NULL: the bucket has no quota. */

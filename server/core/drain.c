@@ -49,12 +49,16 @@ struct drain {
 /* In ascending order of precedence. */
 enum need { NEED_NONE, NEED_POINTLESS, NEED_NODE };
 
+static struct drain *drain_of(const struct server *server)
+{
+    return &MODULE_STATE(&server->op, drain_module, struct drain);
+}
+
 /* ---- messages ---- */
 
 static enum phase phase_of(const struct server *server)
 {
-    const struct drain *drain = server->drain;
-    if (drain == NULL) return PHASE_IDLE;
+    const struct drain *drain = drain_of(server);
     uint64_t lasts_ms = drain->phase >= PHASE_GRANTED ? GRANTED_MS : POLLED_MS;
     return server->now_ns - drain->polled_ns < lasts_ms * MILLISECOND ? drain->phase : PHASE_IDLE;
 }
@@ -87,12 +91,12 @@ static void on_message(struct op_host *host, uint16_t from, struct bytes message
     if (reader.failed || intent > INTENT_STOPS) return;
     if (kind == KIND_QUESTION) send_message(server, from, KIND_ANSWER, question);
     if (kind == KIND_ANSWER && phase_of(server) == PHASE_CLAIMING &&
-        question == server->drain->question && from < server->drain->intents.size)
-        server->drain->intents.at[from] = intent;
+        question == drain_of(server)->question && from < drain_of(server)->intents.size)
+        drain_of(server)->intents.at[from] = intent;
 }
 
 struct module drain_module = {
-    .message = on_message, .message_first = DRAIN_WORD, .message_last = DRAIN_WORD};
+    .message = on_message, .message_first = DRAIN_WORD, .message_last = DRAIN_WORD, .state_size = sizeof(struct drain)};
 
 static bool is_other_running(const struct node *node, uint16_t number)
 {
@@ -107,7 +111,7 @@ static enum intent intent_of(const struct drain *drain, uint16_t number)
 /* During an upgrade from a release without these messages, every running member is taken to stay. */
 static void claim(struct server *server)
 {
-    struct drain *drain = server->drain;
+    struct drain *drain = drain_of(server);
     struct node *node = server->node;
     bool asks = node_level(node) >= LEVEL_DRAIN;
     drain->phase = PHASE_CLAIMING;
@@ -125,7 +129,7 @@ static void claim(struct server *server)
 static bool some_intend(const struct server *server, enum intent intent)
 {
     for (uint16_t number = node_joined(server->node); number > 0; number--) {
-        if (is_other_running(server->node, number) && intent_of(server->drain, number) == intent)
+        if (is_other_running(server->node, number) && intent_of(drain_of(server), number) == intent)
             return true;
     }
     return false;
@@ -144,7 +148,7 @@ static bool is_full(const struct node *node, uint16_t number)
 static bool can_stand_in(const struct server *server, const struct node_replica *replica)
 {
     const struct node *node = server->node;
-    enum intent intent = intent_of(server->drain, replica->number);
+    enum intent intent = intent_of(drain_of(server), replica->number);
     return replica->whole && (intent == INTENT_STAYS || intent == INTENT_WAITS) &&
         (!is_full(node, replica->number) || is_full(node, node_number(node)));
 }
@@ -153,7 +157,7 @@ static bool can_stand_in(const struct server *server, const struct node_replica 
 static enum need need_of_range(struct server *server, uint16_t id, uint32_t members)
 {
     struct node *node = server->node;
-    struct drain *drain = server->drain;
+    struct drain *drain = drain_of(server);
     struct survey_range surveyed;
     survey_range(node, id, &surveyed);
     const struct node_range *range = &surveyed.status;
@@ -205,7 +209,7 @@ static enum need need_of_cluster(struct server *server)
 
 static void decide(struct server *server)
 {
-    struct drain *drain = server->drain;
+    struct drain *drain = drain_of(server);
     ASSERT(drain->phase == PHASE_CLAIMING);
     enum need need = need_of_cluster(server);
     /* Kubernetes shows no output of a hook */
@@ -225,12 +229,10 @@ static void decide(struct server *server)
 
 /* ---- polls ---- */
 
-/* Notes the poll, and returns the state; NULL: no memory. */
+/* Notes the poll, and returns the state. */
 static struct drain *begin_poll(struct server *server)
 {
-    if (server->drain == NULL) server->drain = calloc(1, sizeof *server->drain);
-    struct drain *drain = server->drain;
-    if (drain == NULL) return NULL;
+    struct drain *drain = drain_of(server);
     drain->phase = phase_of(server);
     drain->polled_ns = server->now_ns;
     return drain;
@@ -239,7 +241,6 @@ static struct drain *begin_poll(struct server *server)
 const char *drain_poll(struct server *server)
 {
     struct drain *drain = begin_poll(server);
-    if (drain == NULL) return err_text(ERR_NOMEM);
     bool is_due = server->now_ns >= drain->until_ns;
     if (drain->phase != PHASE_PAUSED && drain->phase != PHASE_CLAIMING) {
         /* an earlier decision does not hold for this client */
@@ -259,7 +260,6 @@ const char *drain_poll(struct server *server)
 const char *drain_poll_removal(struct server *server)
 {
     struct drain *drain = begin_poll(server);
-    if (drain == NULL) return err_text(ERR_NOMEM);
     drain->phase = PHASE_REMOVAL;
     return node_may_leave(server->node) ? NULL : "its replicas have not moved to other nodes yet";
 }
@@ -271,7 +271,5 @@ bool drain_awaits_removal(const struct server *server)
 
 void drain_close(struct server *server)
 {
-    if (server->drain != NULL) buffer_deinit(&server->drain->intents);
-    free(server->drain);
-    server->drain = NULL;
+    buffer_deinit(&drain_of(server)->intents);
 }

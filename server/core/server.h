@@ -163,8 +163,6 @@ struct command_stats {
 /* Counting keys walks the memtables: done at most once a second, for whoever reports. */
 enum { ERROR_WORDS_MAX = 32 }; /* more than there are */
 
-enum { SHARED_SETTINGS = 20 };
-
 /* Of a bucket: commands run here, whoever asked, and errors that clients of this node were answered. */
 struct bucket_counters {
     uint64_t reads, writes, errors;
@@ -201,17 +199,6 @@ struct report_cache {
 struct error_count {
     char word[16];
     uint64_t count;
-};
-
-/* For LATENCY: the worst of each second in which something was over the threshold, and of all. */
-enum { LATENCY_EVENTS = 2, LATENCY_SAMPLES = 160 };
-struct latency_sample {
-    int64_t wall_s, ms;
-};
-struct latency_event {
-    struct latency_sample samples[LATENCY_SAMPLES]; /* the oldest first */
-    uint32_t count;
-    int64_t highest_ms;
 };
 
 /* Somebody (HTTP) waits for a ticket: on_ready runs from the loop when it waits no more. Embedded. */
@@ -258,13 +245,6 @@ struct shutdown {
     uint64_t stop_by_ns; /* all connections are closed then */
     uint64_t left_ns; /* when a leaving member told the others */
     uint64_t exit_by_ns; /* by node_running_ns(): the process exits then, whatever is still open */
-};
-
-enum shared_count { SHARED_EXPIRED_KEYS, SHARED_EXPIRED_FIELDS, SHARED_EVICTED_KEYS, SHARED_COUNTS };
-
-struct shared_member {
-    uint64_t confirmed; /* the last of this node's changes of settings that it has */
-    uint64_t hold_until_ns; /* when its CLIENT PAUSE stops holding expiry */
 };
 
 struct server {
@@ -316,7 +296,6 @@ struct server {
     int listen_fd, http_fd, signal_fd;
     int sentinel_fd, unix_fd; /* -1: none; a Sentinel port with TLS is in `tls` */
     char sentinel_text[80];
-    struct sentinel_events *sentinel_events; /* server/redis/sentinel_events.c's */
     char resp_text[80], http_text[80], peer_text[80]; /* "host:port" as served, "off" */
     char peer_ips[256]; /* of the host in peer_text, each between spaces; empty without a peer port */
     struct http *http; /* server/http/http.c's */
@@ -338,14 +317,6 @@ struct server {
     struct report_cache report;
     struct verdict_watch *verdict; /* server/observe/verdict.c's; NULL: it has not looked yet */
     struct timeline *timeline; /* server/observe/timeline.h; NULL: none yet */
-    struct {
-        uint64_t versions[SHARED_SETTINGS]; /* time in ms << 16 | member; 0: never set */
-        uint64_t changes, resend_ns;
-        ARRAY(struct shared_member) members; /* by number */
-        struct list setters; /* clients whose CONFIG SET waits for that */
-        uint64_t told[SHARED_COUNTS]; /* of this node's own counts */
-        uint64_t added[SHARED_COUNTS]; /* by other members, less all before a reset */
-    } shared; /* server/observe/shared.c's */
     void (*put_replicas)(const struct op_client *client, struct buffer *out); /* into an INFO */
     struct command_stats *command_stats; /* one per entry of command_table(); NULL: not kept */
     struct error_count error_counts[ERROR_WORDS_MAX];
@@ -354,8 +325,7 @@ struct server {
     struct list monitors; /* sessions that are shown all commands */
     void (*monitor_given)(void *ctx, const struct call *call); /* op.given for them, if any */
     struct activity *activity; /* server/observe/activity.h; NULL: nobody has asked lately */
-    int64_t latency_threshold_ms; /* 0: nothing is noted in: */
-    struct latency_event latency[LATENCY_EVENTS];
+    int64_t latency_threshold_ms; /* 0: LATENCY notes nothing */
     uint64_t run_id[3]; /* random, shown by INFO */
     uint32_t io_threads; /* as the setting and the limit of open files allow */
     bool tick_skipped; /* the last tick came after a stall, and did nothing */
@@ -371,13 +341,9 @@ struct server {
         bool refuses; /* a command has run for longer than busy-reply-threshold */
         uint32_t turn; /* the last long command ended in this turn */
     } long_command; /* server/busy.c */
-    struct limit_hits {
-        uint64_t count, last_ns;
-    } limit_hits[LIMITS]; /* server/observe/limit_hits.h */
     /* The domain of an advertise-resp that is too long for a member's record; or "". */
     char client_domain[OPTION_LONG_ADDRESS_SIZE];
     struct shutdown shutdown;
-    struct drain *drain; /* NULL until the first `duramen drain` */
     uint64_t peers_hash; /* of what the folder's file `peers` has */
     struct wal_ends *wal_ends;
     struct table_file *table_file;

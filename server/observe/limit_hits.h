@@ -5,6 +5,8 @@
 
 /* Finds the limit that clients keep hitting. */
 
+extern struct module limit_hits_module;
+
 /* The op_host.limited() of a server. */
 void limit_hits_note(void *ctx, enum limit limit);
 /* Returns a multiple of NODE_LIMIT_HIT, or 0. */

@@ -50,7 +50,26 @@ static const struct {
     {"zset-max-listpack-entries", FIELD(op.encodings.zset_entries)},
     {"zset-max-listpack-value", FIELD(op.encodings.zset_value)},
 };
-static_assert(sizeof settings == SHARED_SETTINGS * sizeof *settings, "each has a version");
+enum { SHARED_SETTINGS = sizeof settings / sizeof *settings };
+
+struct shared_member {
+    uint64_t confirmed; /* the last of this node's changes of settings that it has */
+    uint64_t hold_until_ns; /* when its CLIENT PAUSE stops holding expiry */
+};
+
+struct shared {
+    uint64_t versions[SHARED_SETTINGS]; /* time in ms << 16 | member; 0: never set */
+    uint64_t changes, resend_ns;
+    ARRAY(struct shared_member) members; /* by number */
+    struct list setters; /* clients whose CONFIG SET waits for that */
+    uint64_t told[SHARED_COUNTS]; /* of this node's own counts */
+    uint64_t added[SHARED_COUNTS]; /* by other members, less all before a reset */
+};
+
+static struct shared *shared_of(const struct server *server)
+{
+    return &MODULE_STATE(&server->op, shared_module, struct shared);
+}
 
 static bool has_others(const struct server *server)
 {
@@ -67,9 +86,9 @@ static bool is_live_other(const struct node *node, uint32_t number)
 /* NULL: no memory. */
 static struct shared_member *member_of(struct server *server, uint16_t number)
 {
-    while (server->shared.members.count <= number && ARRAY_ROOM(&server->shared.members, 1))
-        server->shared.members.at[server->shared.members.count++] = (struct shared_member){0};
-    return number < server->shared.members.count ? &server->shared.members.at[number] : NULL;
+    while (shared_of(server)->members.count <= number && ARRAY_ROOM(&shared_of(server)->members, 1))
+        shared_of(server)->members.at[shared_of(server)->members.count++] = (struct shared_member){0};
+    return number < shared_of(server)->members.count ? &shared_of(server)->members.at[number] : NULL;
 }
 
 /* ---- settings ---- */
@@ -82,10 +101,10 @@ static void send_settings(struct server *server, uint16_t to, uint8_t type, uint
     codec_put_u64(&body, changes);
     for (size_t i = 0; i < SHARED_SETTINGS; i++) {
         uint64_t value = 0; /* the low bytes come first */
-        if (server->shared.versions[i] == 0) continue;
+        if (shared_of(server)->versions[i] == 0) continue;
         memcpy(&value, (const uint8_t *)server + settings[i].offset, settings[i].size);
         codec_put_text(&body, bytes_of_text(settings[i].name));
-        codec_put_u64(&body, server->shared.versions[i]);
+        codec_put_u64(&body, shared_of(server)->versions[i]);
         codec_put_u64(&body, value);
     }
     node_tell(server->node, to, buffer_view(&body), bytes_of("", 0));
@@ -94,7 +113,7 @@ static void send_settings(struct server *server, uint16_t to, uint8_t type, uint
 /* The count begins at a random number, so that a confirmation for an earlier process does not match. */
 static uint64_t changes_of(const struct server *server)
 {
-    return (server->run_id[0] | UINT64_C(1) << 63) + server->shared.changes;
+    return (server->run_id[0] | UINT64_C(1) << 63) + shared_of(server)->changes;
 }
 
 /* Returns whether a live member may lack this node's settings. With `sends`, sends them to each such member. */
@@ -102,8 +121,8 @@ static bool has_unconfirmed(struct server *server, bool sends)
 {
     bool found = false;
     for (uint32_t number = 1; number <= node_joined(server->node); number++) {
-        bool has_them = number < server->shared.members.count &&
-            server->shared.members.at[number].confirmed == changes_of(server);
+        bool has_them = number < shared_of(server)->members.count &&
+            shared_of(server)->members.at[number].confirmed == changes_of(server);
         if (has_them || !is_live_other(server->node, number)) continue;
         if (sends) send_settings(server, (uint16_t)number, SETTINGS, changes_of(server));
         found = true;
@@ -113,8 +132,8 @@ static bool has_unconfirmed(struct server *server, bool sends)
 
 static void note_change(struct server *server)
 {
-    server->shared.changes++;
-    server->shared.resend_ns = 0;
+    shared_of(server)->changes++;
+    shared_of(server)->resend_ns = 0;
 }
 
 bool shared_note_setting(struct server *server, const void *field)
@@ -123,7 +142,7 @@ bool shared_note_setting(struct server *server, const void *field)
     if (!node_alone(server->node) && !has_others(server)) return false;
     for (size_t i = 0; i < SHARED_SETTINGS; i++) {
         if (field != (const uint8_t *)server + settings[i].offset) continue;
-        uint64_t *version = &server->shared.versions[i];
+        uint64_t *version = &shared_of(server)->versions[i];
         uint64_t now_ms = (uint64_t)node_now_ms(server->node), known_ms = *version >> 16;
         *version = (now_ms > known_ms ? now_ms : known_ms + 1) << 16 | node_number(server->node);
         note_change(server);
@@ -149,9 +168,9 @@ static void take_settings(struct server *server, uint16_t from, struct codec_rea
         if (reader->failed) return;
         while (i < SHARED_SETTINGS && !bytes_equal(name, bytes_of_text(settings[i].name)))
             i++;
-        if (i == SHARED_SETTINGS || version <= server->shared.versions[i]) continue;
+        if (i == SHARED_SETTINGS || version <= shared_of(server)->versions[i]) continue;
         if (is_given_later(server, settings[i].name, version)) continue;
-        server->shared.versions[i] = version;
+        shared_of(server)->versions[i] = version;
         note_change(server);
         uint8_t *field = (uint8_t *)server + settings[i].offset;
         if (memcmp(field, &value, settings[i].size) == 0) continue;
@@ -166,7 +185,7 @@ static void take_settings(struct server *server, uint16_t from, struct codec_rea
 
 struct setter {
     struct waiter waiter;
-    struct list_link link; /* in server.shared.setters */
+    struct list_link link; /* in shared.setters */
 };
 
 static void setter_end(struct waiter *waiter)
@@ -183,7 +202,7 @@ static void setter_wake(struct waiter *waiter)
 
 static void wake_setters(struct server *server)
 {
-    LIST_EACH (&server->shared.setters, struct setter, link, setter) {
+    LIST_EACH (&shared_of(server)->setters, struct setter, link, setter) {
         list_remove(&setter->link);
         waiter_sleep(&setter->waiter, 0, AWAITS_NOTHING);
         loop_wake(server->loop);
@@ -197,12 +216,12 @@ void shared_reply_ok(struct call *call)
     struct setter *setter = NULL;
     if (has_others(server) && has_unconfirmed(server, true) && !call->in_exec)
         setter = waiter_new(&waits, sizeof *setter, call->host, call->client);
-    server->shared.resend_ns = server->now_ns + RESEND_MS * MILLISECOND;
+    shared_of(server)->resend_ns = server->now_ns + RESEND_MS * MILLISECOND;
     if (setter == NULL) {
         reply_ok(call);
         return;
     }
-    list_append(&server->shared.setters, &setter->link);
+    list_append(&shared_of(server)->setters, &setter->link);
     waiter_sleep(&setter->waiter, server->now_ns + CONFIRM_MS_MAX * MILLISECOND, AWAITS_NOTHING);
     waiter_block(call, setter, true);
 }
@@ -218,13 +237,13 @@ static uint64_t own_count(const struct server *server, enum shared_count which)
 
 uint64_t shared_count(const struct server *server, enum shared_count which)
 {
-    return own_count(server, which) + server->shared.added[which];
+    return own_count(server, which) + shared_of(server)->added[which];
 }
 
 void shared_reset_counts(struct server *server)
 {
     for (enum shared_count i = 0; i < SHARED_COUNTS; i++)
-        server->shared.added[i] = -own_count(server, i);
+        shared_of(server)->added[i] = -own_count(server, i);
 }
 
 static void tell_others(struct server *server, struct bytes message)
@@ -240,9 +259,9 @@ static void tell_counts(struct server *server)
     uint8_t body[2 + SHARED_COUNTS * sizeof(uint64_t)] = {SHARED_WORD, COUNTS};
     bool has_news = false;
     for (enum shared_count i = 0; i < SHARED_COUNTS; i++) {
-        uint64_t more = own_count(server, i) - server->shared.told[i];
+        uint64_t more = own_count(server, i) - shared_of(server)->told[i];
         store_u64(body + 2 + i * sizeof more, more);
-        server->shared.told[i] += more;
+        shared_of(server)->told[i] += more;
         has_news |= more != 0;
     }
     if (has_news) tell_others(server, bytes_of(body, sizeof body));
@@ -256,8 +275,8 @@ static void hold_expiry(struct server *server, uint16_t number, uint64_t ns)
     if (member == NULL) return;
     if (!node_alone(server->node) && ns > HOLD_S_MAX * SECOND) ns = HOLD_S_MAX * SECOND;
     member->hold_until_ns = ns == 0 ? 0 : server_clock_ns(server) + ns;
-    for (size_t i = 0; i < server->shared.members.count; i++) {
-        member = &server->shared.members.at[i];
+    for (size_t i = 0; i < shared_of(server)->members.count; i++) {
+        member = &shared_of(server)->members.at[i];
         if (member->hold_until_ns > until_ns) until_ns = member->hold_until_ns;
     }
     node_hold_expiry(server->node, until_ns);
@@ -284,7 +303,7 @@ static void on_message(struct op_host *host, uint16_t from, struct bytes message
     uint8_t type = codec_get_u8(&reader);
     if (type == COUNTS) {
         for (size_t i = 0; i < SHARED_COUNTS; i++)
-            server->shared.added[i] += codec_get_u64(&reader);
+            shared_of(server)->added[i] += codec_get_u64(&reader);
         return;
     }
     uint64_t number = codec_get_u64(&reader);
@@ -297,7 +316,7 @@ static void on_message(struct op_host *host, uint16_t from, struct bytes message
     }
     struct shared_member *member = member_of(server, from);
     if (member != NULL) member->confirmed = number; /* else it is asked again */
-    if (server->shared.setters.count > 0 && !has_unconfirmed(server, false)) wake_setters(server);
+    if (shared_of(server)->setters.count > 0 && !has_unconfirmed(server, false)) wake_setters(server);
 }
 
 /* In a small cluster the counts leave in the turn that changes them, so they arrive before the command's reply. */
@@ -305,19 +324,20 @@ static void on_ending(struct op_host *host)
 {
     struct server *server = host->ctx;
     if (host->stats == NULL) return; /* the host is not a server's */
-    bool is_due = server->now_ns >= server->shared.resend_ns;
+    bool is_due = server->now_ns >= shared_of(server)->resend_ns;
     if (is_due || node_joined(server->node) <= FEW_MEMBERS) tell_counts(server);
     if (!is_due) return;
-    server->shared.resend_ns = server->now_ns + RESEND_MS * MILLISECOND;
+    shared_of(server)->resend_ns = server->now_ns + RESEND_MS * MILLISECOND;
     if (!has_others(server) || !has_unconfirmed(server, true)) wake_setters(server);
 }
 
 struct module shared_module = {.ending = on_ending,
     .message = on_message,
     .message_first = SHARED_WORD,
-    .message_last = SHARED_WORD};
+    .message_last = SHARED_WORD,
+    .state_size = sizeof(struct shared)};
 
 void shared_close(struct server *server)
 {
-    free(server->shared.members.at);
+    free(shared_of(server)->members.at);
 }

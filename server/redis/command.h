@@ -56,7 +56,8 @@ bool pause_abandon(struct op_client *client);
 bool cluster_place(const struct op_client *client, uint16_t leader, struct bytes key,
     char text_out[CLIENT_PLACE_MAX]);
 
-/* server/redis/command_latency.c: notes a command that was over the threshold in server->latency. */
+/* server/redis/command_latency.c: notes a command that was over the threshold. */
+extern struct module latency_module;
 void latency_record(struct server *server, const struct command *command, uint64_t duration_ms);
 
 /* server/redis/command_monitor.c. Shows the call to all monitors, as that of `who`. */

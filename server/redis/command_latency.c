@@ -1,3 +1,4 @@
+#include "exec/call/module.h"
 #include "server/redis/command.h"
 
 /* LATENCY: the commands of this node's clients that have run for latency-monitor-threshold or longer, and how long all
@@ -6,11 +7,33 @@
 
 enum { GRAPH_ROWS = 4, GRAPH_COLUMNS = 80 };
 
+/* The worst of each second in which something was over the threshold, and of all. */
+enum { LATENCY_EVENTS = 2, LATENCY_SAMPLES = 160 };
+struct latency_sample {
+    int64_t wall_s, ms;
+};
+struct latency_event {
+    struct latency_sample samples[LATENCY_SAMPLES]; /* the oldest first */
+    uint32_t count;
+    int64_t highest_ms;
+};
+
+struct latency_events {
+    struct latency_event of[LATENCY_EVENTS];
+};
+
+struct module latency_module = {.state_size = sizeof(struct latency_events)};
+
+static struct latency_event *events_of(const struct server *server)
+{
+    return MODULE_STATE(&server->op, latency_module, struct latency_events).of;
+}
+
 static const char *const event_names[LATENCY_EVENTS] = {"command", "fast-command"};
 
 void latency_record(struct server *server, const struct command *command, uint64_t duration_ms)
 {
-    struct latency_event *event = &server->latency[command_has(command, COMMAND_FAST)];
+    struct latency_event *event = &events_of(server)[command_has(command, COMMAND_FAST)];
     int64_t wall_s = node_now_ms(server->node) / 1000, ms = (int64_t)duration_ms;
     if (ms > event->highest_ms) event->highest_ms = ms;
     if (event->count == 0 || event->samples[event->count - 1].wall_s != wall_s) {
@@ -26,7 +49,7 @@ void latency_record(struct server *server, const struct command *command, uint64
 static struct latency_event *find_event(struct call *call, struct bytes name)
 {
     for (size_t i = 0; i < LATENCY_EVENTS; i++) {
-        struct latency_event *event = &call_server(call)->latency[i];
+        struct latency_event *event = &events_of(call_server(call))[i];
         if (event->count > 0 && bytes_equal(name, bytes_of_text(event_names[i]))) return event;
     }
     return NULL;
@@ -37,7 +60,7 @@ static void run_latest(struct call *call)
     size_t mark = answer_array_begin(&call->answer);
     uint64_t count = 0;
     for (size_t i = 0; i < LATENCY_EVENTS; i++) {
-        const struct latency_event *event = &call_server(call)->latency[i];
+        const struct latency_event *event = &events_of(call_server(call))[i];
         if (event->count == 0) continue;
         const struct latency_sample *newest = &event->samples[event->count - 1];
         answer_array(&call->answer, 4);
@@ -66,7 +89,7 @@ static void run_reset(struct call *call)
 {
     int64_t count = 0;
     for (size_t i = 0; i < LATENCY_EVENTS; i++) {
-        struct latency_event *event = &call_server(call)->latency[i];
+        struct latency_event *event = &events_of(call_server(call))[i];
         bool named = call->argc == 2;
         for (uint32_t k = 2; k < call->argc; k++)
             named = named || find_event(call, call->argv[k]) == event;
@@ -115,7 +138,7 @@ static void describe_events(const struct server *server, struct buffer *text)
             "latency-monitor-threshold <milliseconds>.\n");
     }
     for (size_t i = 0; i < LATENCY_EVENTS; i++) {
-        const struct latency_event *event = &server->latency[i];
+        const struct latency_event *event = &events_of(server)[i];
         if (event->count > 0) {
             buffer_printf(text,
                 "%s: %u latency spikes. Worst all time event %lldms. SLOWLOG GET names the "

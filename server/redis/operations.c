@@ -6,12 +6,14 @@
 #include "modules/acl/rights.h"
 #include "modules/acl/users_news.h"
 #include "modules/quota/quota.h"
+#include "server/core/drain.h"
 #include "server/observe/activity.h"
 #include "server/observe/limit_hits.h"
 #include "server/observe/shared.h"
 #include "server/observe/slowlog.h"
 #include "server/redis/command.h"
 #include "server/redis/replicas.h"
+#include "server/redis/sentinel.h"
 #include "server/redis/tracking.h"
 #include "server/security/audit_commands.h"
 
@@ -35,6 +37,10 @@ void operations_register(void)
     users_index_commands();
     module_register(&replicas_module);
     module_register(&shared_module);
+    module_register(&limit_hits_module);
+    module_register(&latency_module);
+    module_register(&sentinel_module);
+    module_register(&drain_module);
 }
 
 /* ---- statistics ---- */

@@ -52,12 +52,9 @@ static bool is_configured(const struct server *server, struct bytes name)
     return false;
 }
 
-/* NULL: no memory. */
-static struct sentinel_events *events_of(struct server *server)
+static struct sentinel_events *events_of(const struct server *server)
 {
-    if (server->sentinel_events == NULL)
-        server->sentinel_events = calloc(1, sizeof *server->sentinel_events);
-    return server->sentinel_events;
+    return &MODULE_STATE(&server->op, sentinel_module, struct sentinel_events);
 }
 
 /* ---- names of the service ---- */
@@ -77,7 +74,7 @@ static struct asked_name *slot_for(struct sentinel_events *events, struct bytes 
 static bool keep_name(struct server *server, struct bytes name, bool is_own)
 {
     struct sentinel_events *events = events_of(server);
-    if (events == NULL || name.size == 0 || name.size >= NAME_SIZE || is_configured(server, name))
+    if (name.size == 0 || name.size >= NAME_SIZE || is_configured(server, name))
         return false;
     struct asked_name *slot = slot_for(events, name);
     bool is_new = !bytes_equal(name, bytes_of_text(slot->text));
@@ -91,7 +88,7 @@ static bool keep_name(struct server *server, struct bytes name, bool is_own)
 /* A client may ask one Sentinel and listen at the others. */
 static void share_names(struct server *server)
 {
-    struct sentinel_events *events = server->sentinel_events;
+    struct sentinel_events *events = events_of(server);
     struct buffer list = BUFFER_ON_STACK(NAMES_SIZE);
     events->shared_ns = server->now_ns;
     codec_put_u8(&list, SENTINEL_WORD);
@@ -114,7 +111,7 @@ void sentinel_note_name(struct server *server, struct bytes name)
 /* A member that is reached anew may have restarted, and any message may get lost. */
 static void repeat_names(struct server *server)
 {
-    struct sentinel_events *events = server->sentinel_events;
+    struct sentinel_events *events = events_of(server);
     uint32_t before = events->reached;
     events->reached = 0;
     for (uint16_t number = node_joined(server->node); number > 0; number--)
@@ -136,7 +133,7 @@ static void on_names(struct op_host *host, uint16_t from, struct bytes message)
 }
 
 struct module sentinel_module = {
-    .message = on_names, .message_first = SENTINEL_WORD, .message_last = SENTINEL_WORD};
+    .message = on_names, .message_first = SENTINEL_WORD, .message_last = SENTINEL_WORD, .state_size = sizeof(struct sentinel_events)};
 
 /* ---- events ---- */
 
@@ -152,7 +149,7 @@ static void send_named(
         struct bytes name;
         char payload[PAYLOAD_SIZE];
         if (!sentinel_next_name(&list, &name))
-            name = bytes_of_text(server->sentinel_events->names[asked++].text);
+            name = bytes_of_text(events_of(server)->names[asked++].text);
         if (name.size == 0) continue;
         snprintf(payload, sizeof payload, "%s%.*s %s", head, (int)name.size, (const char *)name.at,
             tail);
@@ -228,7 +225,7 @@ static void publish_member(struct server *server, const struct sentinel_view *vi
 static void compare_member(
     struct server *server, const struct sentinel_view *view, const struct node_member *member)
 {
-    struct sentinel_events *events = server->sentinel_events;
+    struct sentinel_events *events = events_of(server);
     struct known_member now = {
         member->number, node_reaches(server->node, member->number), member->sentinel[0] != '\0'};
     size_t index = 0;
@@ -252,14 +249,13 @@ static void compare_member(
 void sentinel_note_master(struct server *server, uint16_t number)
 {
     struct sentinel_events *events = events_of(server);
-    if (events != NULL && events->master == 0) events->master = number;
+    if (events->master == 0) events->master = number;
 }
 
 void sentinel_tick(struct server *server)
 {
     struct sentinel_events *events = events_of(server);
     struct node_master master = node_master(server->node);
-    if (events == NULL) return;
     if (events->names[0].asked_ns != 0) repeat_names(server);
     if (master.is_pending) return;
     bool compares = !address_is_off(server->config.sentinel_listen) &&
@@ -278,6 +274,5 @@ void sentinel_tick(struct server *server)
 
 void sentinel_close(struct server *server)
 {
-    if (server->sentinel_events != NULL) free(server->sentinel_events->members.at);
-    free(server->sentinel_events);
+    free(events_of(server)->members.at);
 }

@@ -47,7 +47,7 @@ bool node_awaited(const struct node *node, uint64_t awaits)
     return !fixture.left;
 }
 
-struct module leaderless_module = {.slot = 1};
+struct module leaderless_module = {.state_at = MODULE_STATE_SIZE};
 
 struct leaderless *op_leaderless(struct op_host *host)
 {
