@@ -61,7 +61,10 @@ static void limit_strangers(const struct connection *grown)
         struct connection *connection = CONTAINER_OF(link, struct connection, link);
         if (connection->counted_as_stranger == 0 || connection->phase == PHASE_CLOSED) continue;
         held += connection->counted_as_stranger;
-        if (held > budget / 4 * 3 && connection != grown) push_out(connection);
+        if (held <= budget / 4 * 3 || connection == grown || !is_stranger(connection)) continue;
+        push_out(connection);
+        buffer_deinit(&connection->in); /* on_closed comes only when its I/O has ended */
+        place_count_memory(connection);
     }
 }
 

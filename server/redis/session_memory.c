@@ -73,6 +73,16 @@ static bool holds_more_than_a_login(const struct session *session)
     return session->counted_bytes > sizeof *session + STRANGER_LITTLE + tls;
 }
 
+/* The loop frees a closed session only when its I/O has ended, and by then many more may have sent their input. */
+static void disconnect_stranger(struct session *session)
+{
+    session->server->counters.connections_rejected++;
+    session_close(session);
+    if ((session->flags & SESSION_RUNNING) != 0) return;
+    resp_queue_deinit(&session->conn.queue);
+    session_account(session);
+}
+
 /* This stranger may have got more memory. A quarter of the budget is freed at a time, so that the search is rare. */
 void session_limit_strangers(const struct session *grown)
 {
@@ -82,9 +92,7 @@ void session_limit_strangers(const struct session *grown)
     LIST_EACH (&server->strangers, struct session, in_strangers, session) {
         if (!holds_more_than_a_login(session)) continue;
         held += session->counted_bytes;
-        if (held <= budget / 4 * 3 || session == grown) continue;
-        server->counters.connections_rejected++;
-        session_close(session);
+        if (held > budget / 4 * 3 && session != grown) disconnect_stranger(session);
     }
 }
 

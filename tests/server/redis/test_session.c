@@ -14,6 +14,7 @@
 #include "server/observe/verdict.h"
 #include "server/redis/batch.h"
 #include "server/redis/command.h"
+#include "server/redis/session_internal.h"
 #include "tests/temp_folder.h"
 
 /* Sessions and dispatcher over a real node, whose log writes stop at a gate: a test decides when what
@@ -565,6 +566,29 @@ Test(session, who_logs_in_or_leaves_gives_the_budget_of_strangers_back)
         turn();
     cr_assert_eq(fixture->server.stranger_bytes, 0);
     close(fd);
+}
+
+Test(session, a_stranger_that_is_disconnected_frees_its_input_before_its_socket_is_closed)
+{
+    enum { SENT = 60000 };
+    struct server *server = &fixture->server;
+    want_password("right");
+    int fds[] = {dial(), dial(), dial()};
+    char *text = long_text(SENT);
+    for (int i = 0; i < 3; i++) {
+        say(fds[i], "*2\r\n$4\r\nAUTH\r\n$100000\r\n");
+        say(fds[i], text);
+    }
+    while (server->counters.net_in < 3 * SENT)
+        turn();
+    uint64_t before = server->stranger_bytes;
+    server->pool.shares.strangers = SENT;
+    session_limit_strangers(LIST_HEAD_OF(&server->strangers, struct session, in_strangers));
+    cr_assert_eq(server->closing_sessions, 2);
+    cr_assert_leq(server->stranger_bytes, before - 2 * (SENT - 100));
+    for (int i = 0; i < 3; i++)
+        close(fds[i]);
+    free(text);
 }
 
 Test(session, the_reply_to_a_password_can_be_switched_off)
