@@ -646,14 +646,12 @@ static bool note_wait(struct context *context)
 {
     struct node_execution *execution = context->execution;
     const struct op_client *client = &context->client;
-    execution->reruns.counted = client->reruns.counted;
-    execution->reruns.write_size = client->reruns.write_size;
-    execution->reruns.needs_count = client->reruns.needs_count;
-    execution->reruns.count_bucket = client->reruns.count_bucket;
-    execution->reruns.index_wait = client->reruns.index_wait;
+    bool has_fetched = execution->reruns.has_fetched; /* a mode sets it without the client */
+    execution->reruns = client->reruns;
+    execution->reruns.has_fetched = has_fetched;
     if (client->disk_read != 0) {
         execution->awaits = node_awaits_read(client->disk_read);
-        execution->reruns.disk_waits = client->reruns.disk_waits + 1;
+        execution->reruns.disk_waits++;
         return false;
     }
     execution->write_wait = client->write_wait;

@@ -343,7 +343,7 @@ static bool make_bucket(struct call *call, struct bytes name, uint16_t *bucket_o
 static bool selects_without_id(struct call *call)
 {
     uint16_t database, bucket;
-    if (!call->in_exec || call->in_script || call->queued != NULL ||
+    if (!call->in_exec || call_is_in_transaction(call) ||
         !database_of_name(call->argv[1], &database) ||
         node_bucket_find(call->node, call->argv[1], &bucket) != ERR_NOT_FOUND)
         return false;

@@ -27,7 +27,7 @@ bool search_has_garbage(struct op_host *host, uint16_t bucket);
 void search_schedule(struct op_host *host, uint16_t bucket, uint64_t delay_ms);
 /* Returns why the last slices have failed, or OK. */
 enum err search_upkeep_error(const struct op_host *host, uint16_t bucket);
-/* A write has changed an index, which now has this index_fresh_weight(). */
+/* Schedules a flush after a write: at once if `fresh`, the index_fresh_weight(), is large, else when writes pause. */
 void search_note_write(struct op_host *host, uint16_t bucket, uint64_t fresh);
 /* Has the upkeep delete the documents of an index, for as long as this is called again and again. */
 void search_request_purge(struct op_host *host, uint16_t bucket, uint32_t index);

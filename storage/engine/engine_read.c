@@ -189,7 +189,7 @@ struct engine_cursor {
     struct memtable_entry entry[LAYERS];
     enum unpack unpacks;
     uint16_t range;
-    uint16_t last_bucket; /* the store may lack the keys of later ones: see struct kv_skim */
+    uint16_t last_bucket; /* the walk ends here, since the store skips later buckets: struct kv_skim */
     bool cleared; /* some layer in memory has cleared a bucket of the range */
     enum err store_error; /* for the store's current key: OK, ERR_CORRUPT, or ERR_AGAIN if it is deleted */
 };

@@ -22,7 +22,7 @@ struct column {
     struct bytes name, path;
     enum column_source source;
     bool is_assigned; /* an APPLY replaces what was read from the source */
-    bool is_hidden; /* from later steps and the reply: a LOAD has added a column with its name */
+    bool is_hidden; /* later steps and the reply see another column with this name, which a LOAD has added */
 };
 
 struct columns {

@@ -47,7 +47,7 @@ static void parse_separator(struct arguments *arguments, struct field *field)
     }
 }
 
-/* Returns whether the next argument is followed by what follows the path of a field. */
+/* Returns whether a field begins here: its name or path, and then AS or a type. */
 static bool begins_field(struct arguments rest)
 {
     if (rest.count < 2) return false;
