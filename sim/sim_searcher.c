@@ -416,6 +416,9 @@ static void begin_round(struct actor *actor)
     }
     add_writes(actor, below(actor, 3));
     const struct step *definition = add_definition(actor) ? &batch->steps[batch->count - 1] : NULL;
+    /* a follower forwards this search with the definition, so it runs the backfill; later queries check the result */
+    if (definition != NULL && below(actor, 2) == 0)
+        words_add_command(add_step(actor, STEP_WRITE, 0), "FT.SEARCH i%u * NOCONTENT", definition->number);
     add_writes(actor, below(actor, 2));
     add_census(actor, all->round);
     /* later queries would seldom meet the backfill of so few keys */
@@ -522,7 +525,7 @@ static void check_write(struct actor *actor, struct bytes reply)
 {
     static const char *const usual[] = {"WRONGTYPE", "wrong Redis type", "no such key",
         "not an integer", "are the same", "created at the root", "key that doesn't exist",
-        "planned failure", "Unknown index name", "Duplicate field"};
+        "planned failure", "Unknown index name", "no such index", "Duplicate field"};
     if (reply.at[0] != '-' || is_refusal(actor->state, reply)) return;
     for (size_t i = 0; i < sizeof usual / sizeof *usual; i++) {
         if (mentions(reply, usual[i])) return;

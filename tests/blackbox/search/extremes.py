@@ -67,6 +67,16 @@ def test_load_gives_the_case_of_the_document() -> None:
         check(rows == [[b"t", b"abe"], [b"t", b"Zed"]], rows)
 
 
+def test_a_document_over_the_limit_is_left_out_and_named() -> None:
+    with Node() as node, node.client() as client:
+        client.must("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        client.must("HSET", "fits", "t", "word")
+        client.must("HSET", "over", "t", "word" + " " * (16 << 20))
+        check(found(client, "word") == [b"fits"])
+        errors = pairs(pairs(client.must("FT.INFO", "i"))["Index Errors"])
+        check(errors["last indexing error key"] == b"over" and "limited to" in errors["last indexing error"], errors)
+
+
 def test_drop_deletes_what_a_search_finds_when_a_field_has_just_expired() -> None:
     script = """
         redis.call('HSET', 'healed', 'n', 'bad', 'g', 'x')
