@@ -13,7 +13,7 @@ def encode(*words: object) -> bytes:
 
 
 class Client:
-    """Only read_nested() takes arrays. An error reply raises Failure."""
+    """Only read_nested() and a nested pipeline take arrays. An error reply raises Failure."""
 
     def __init__(self, address: str) -> None:
         host, port = address.split(":")
@@ -40,10 +40,10 @@ class Client:
             return self.read()
         return [self.read_nested() for _ in range(int(self.replies.readline()[1:]))]
 
-    def pipeline(self, commands: Iterable[Sequence[object]]) -> list[bytes | None]:
+    def pipeline(self, commands: Iterable[Sequence[object]], nested: bool = False) -> list[Any]:
         encoded = [encode(*command) for command in commands]
         self.socket.sendall(b"".join(encoded))
-        return [self.read() for _ in encoded]
+        return [self.read_nested() if nested else self.read() for _ in encoded]
 
     def ask(self, *words: object) -> bytes:
         return self.pipeline([words])[0] or b""

@@ -11,12 +11,13 @@ from typing import Any
 from bench.runner.client import Client
 from bench.runner.lab import Failure
 
-SESSIONS, QUEUE, SCORES = 0, 1, 2  # buckets
+SESSIONS, QUEUE, SCORES, PRODUCTS = 0, 1, 2, 3  # buckets
+STALL_SECONDS = 5
 CLIENTS = 16
-COMMANDS_A_STEP = 6
+COMMANDS_A_STEP, READS_A_STEP = 6, 2
 SESSION_BYTES = 1000
 SESSION_SECONDS, VISIT_SECONDS = 86400, 60
-SMALL_BITS, LARGE_BITS = 1 << 20, 1 << 29  # release 0.8.0 rewrites a whole bitmap for each bit, so it gets a small one
+BITS = 1 << 29
 BATCH = 200
 
 Command = Sequence[object]
@@ -54,8 +55,6 @@ class State:
         self.down: set[str] = set()  # nodes that the operator has stopped, or is about to
         self.sessions = 0  # those with lower numbers are stored
         self.versions: dict[int, int] = {}  # of the renewed ones
-        self.is_upgraded = False
-        self.latencies: list[tuple[float, float]] = []  # when a step was due, and how much later it ended
         self.failures: list[str] = []
         self.ends = threading.Event()
 
@@ -79,8 +78,8 @@ class State:
             raise Failure(f"session {number} should have version {version}, but is {value!r:.60}")
 
 
-class Shopper(threading.Thread):
-    """Makes steps at a fixed rate: it reads and renews a session, stores one for a minute, adds a score and sets a bit.
+class PacedClient(threading.Thread):
+    """Makes steps at a fixed rate.
 
     An error reply or a broken connection fails the soak, unless the operator is stopping that node. The step is then
     repeated at another node; its writes are idempotent."""
@@ -89,6 +88,7 @@ class Shopper(threading.Thread):
         super().__init__(daemon=True)
         self.state, self.number, self.period = state, number, 1 / steps_a_second
         self.steps = 0  # acknowledged
+        self.latencies: list[tuple[float, float]] = []  # when a step was due, and how much later it ended
         self.node: Any = None
         self.connections: dict[int, Any] = {}
 
@@ -109,11 +109,32 @@ class Shopper(threading.Thread):
             try:
                 if bucket not in self.connections:
                     self.connections[bucket] = connect(self.node, bucket)
-                return self.connections[bucket].pipeline(commands)
+                return self.connections[bucket].pipeline(commands, nested=True)
             except (OSError, Failure):
                 if self.node.name not in self.state.down:
                     raise
                 self.disconnect()
+
+    def step(self) -> None:
+        raise NotImplementedError
+
+    def run(self) -> None:
+        due = time.monotonic() + random.random() * self.period
+        try:
+            while not self.state.ends.wait(due - time.monotonic()):
+                self.step()
+                self.steps += 1
+                now = time.monotonic()
+                self.latencies.append((due, now - due))
+                due = max(due + self.period, now - 1)  # it makes up for at most a second
+        except (OSError, Failure) as error:
+            self.state.failures.append(f"{type(self).__name__} {self.number} of {self.node and self.node.name}: {error!r}")
+        finally:
+            self.disconnect()
+
+
+class Shopper(PacedClient):
+    """A step reads and renews a session, stores one for a minute, adds a score and sets a bit."""
 
     def step(self) -> None:
         state = self.state
@@ -127,19 +148,5 @@ class Shopper(threading.Thread):
         self.send(SESSIONS, store_session(session, version), visit)
         state.versions[session] = version
         index = self.steps * CLIENTS + self.number
-        bit = SMALL_BITS + index * 2654435761 % LARGE_BITS if state.is_upgraded else index  # no two steps share one
+        bit = index * 2654435761 % BITS  # no two steps share one
         self.send(SCORES, ("ZADD", "board", self.number * 10**9 + self.steps, f"game:{index}"), ("SETBIT", "seen", bit, 1))
-        self.steps += 1
-
-    def run(self) -> None:
-        due = time.monotonic() + random.random() * self.period
-        try:
-            while not self.state.ends.wait(due - time.monotonic()):
-                self.step()
-                now = time.monotonic()
-                self.state.latencies.append((due, now - due))
-                due = max(due + self.period, now - 1)  # it makes up for at most a second
-        except (OSError, Failure) as error:
-            self.state.failures.append(f"client {self.number} of {self.node.name}: {error!r}")
-        finally:
-            self.disconnect()

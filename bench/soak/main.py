@@ -1,12 +1,13 @@
 """Runs three nodes for a long time on data that is larger than their memory, and exits 1 if anything goes wrong.
 
 The nodes hold sessions that expire, a BullMQ queue, a large sorted set and a bitmap, under a load at a fixed rate and with a
-continuous backup. They begin on the previous release with a 25th of the data, are upgraded under load, and then grow. Then a node
-is killed, one is replaced, and a bucket is restored to a time under another name.
+continuous backup. They begin on the previous release with a 25th of the data, are upgraded under load, and then grow. They also get
+JSON documents with an index then, which clients write at the node that the Sentinels name, and search at all nodes. Then the leader
+is killed, so is the Sentinels' master, a node is replaced, and a bucket is restored to a time under another name.
 
 No acknowledged write may be lost, no replica may differ, and no client of a running node may get an error or wait for 5 s. Clients
 return to a restarted or replaced node as soon as its /health/ready succeeds. In the last sixth of the run, memory, disk and p99 must
-stay within 1.5 times those of the same span just after the filling.
+stay within 1.5 times those of the same span just after the filling, and followers must serve a third of the reads.
 
 It needs root for the memory limits, Node.js 26, and six times the data's size on the disk.
 """
@@ -34,14 +35,14 @@ from bench.runner.cgroup import memory_group
 from bench.runner.client import ask
 from bench.runner.lab import ROOT, Failure, Lab, anonymous_bytes, describe_machine, folder_bytes
 from bench.soak import chart
-from bench.soak.clients import (BATCH, CLIENTS, COMMANDS_A_STEP, QUEUE, SCORES, SESSION_BYTES, SESSIONS, VISIT_SECONDS, Shopper, State,
-                                connect, scores_of)
+from bench.soak.clients import (BATCH, CLIENTS, COMMANDS_A_STEP, QUEUE, READS_A_STEP, SCORES, SESSION_BYTES, SESSIONS, STALL_SECONDS,
+                                VISIT_SECONDS, Shopper, State, connect, scores_of)
+from bench.soak.products import MERCHANTS, SESSIONS_A_PRODUCT, Merchant, create_products, verify_products
 
 GROWTH_MAX = 1.5
-STALL_SECONDS = 5
 RECONNECT_SECONDS = 15  # for the queue, after its node has stopped
 SAMPLE_SECONDS = 10
-COMMANDS_A_JOB = 40
+COMMANDS_A_JOB, COMMANDS_A_PRODUCT = 40, 20
 MODULES = os.path.join(ROOT, "build", "release", "apps")
 PREVIOUS = "import releases as r, os; os.path.exists(p := r.program(r.PREVIOUS)) or r.build(r.PREVIOUS); print(p)"
 
@@ -69,6 +70,9 @@ class Soak:
         self.nodes = [Node(lab, f"n{i + 1}", i) for i in range(3)]
         self.state = State(self.nodes)
         self.shoppers = [Shopper(self.state, i, self.options.rate / COMMANDS_A_STEP / CLIENTS) for i in range(CLIENTS)]
+        self.products = int(self.options.gigabytes * 1e9 / SESSION_BYTES / SESSIONS_A_PRODUCT)
+        self.merchants = [Merchant(self.state, i, self.options.rate / COMMANDS_A_PRODUCT / MERCHANTS, self.products)
+                          for i in range(MERCHANTS)]
         self.began = time.monotonic()
         self.window = self.options.minutes * 10  # a sixth, in seconds
         self.load_began = self.began
@@ -166,7 +170,6 @@ class Soak:
                 self.wait(2)
         newest = max(member["protocol"] for member in self.nodes[0].status()["members"])
         wait_for(lambda: all(node.status()["level"] == newest for node in self.nodes), 60, "the cluster uses the new protocol")
-        self.state.is_upgraded = True
         self.say(f"the nodes have the defaults of {self.options.cpus} CPUs, and the WAL mode {self.nodes[0].status()['log_io']}")
 
     def leader(self) -> Any:
@@ -176,6 +179,10 @@ class Soak:
     def kill_and_replace(self) -> None:
         self.begin("kill -9")
         with self.stopped(self.leader(), signal.SIGKILL):
+            self.wait(self.window / 30)
+        self.wait(self.window / 10)
+        self.begin("kill -9 of the master")
+        with self.stopped(self.merchants[0].find_master(), signal.SIGKILL):
             self.wait(self.window / 30)
         self.wait(self.window / 10)
         self.begin("replace")
@@ -217,6 +224,21 @@ class Soak:
         wait_for(lambda: int(ask(self.nodes[0].resp, "DBSIZE")) == self.state.sessions, 2 * VISIT_SECONDS, "visits expire", pause=5)
         self.say(f"{self.state.sessions:,} sessions and the scores and bits of {steps:,} steps are all there")
 
+    def verify_products(self) -> None:
+        versions = {number: version for merchant in self.merchants for number, version in merchant.versions.items()}
+        for node in self.nodes:
+            verify_products(node, self.products, versions)
+        require(all(len(merchant.masters) > 1 for merchant in self.merchants), "a client of Sentinel has never failed over")
+        self.say(f"all nodes find the {self.products:,} products after {sum(versions.values()):,} changes")
+
+    def count_reads(self) -> tuple[float, float]:
+        """Returns how many reads the followers have served, and how many the clients have made."""
+        return (sum(node.metric("duramen_follower_reads_total") for node in self.nodes),
+                READS_A_STEP * sum(client.steps for client in self.shoppers + self.merchants))
+
+    def latencies(self, clients: list[Any]) -> list[tuple[float, float]]:
+        return [step for client in clients for step in client.latencies]
+
     def verify_logs(self) -> None:
         """A replica that differs is repaired, and no client notices."""
         for node in self.nodes:
@@ -238,7 +260,7 @@ class Soak:
 
     def measures(self, began: float) -> dict[str, float]:
         samples = [sample for sample in self.samples if began <= sample[0] < began + self.window]
-        latencies = [took for due, took in self.state.latencies if began <= due < began + self.window]
+        latencies = [took for due, took in self.latencies(self.shoppers) if began <= due < began + self.window]
         rate = len(latencies) * COMMANDS_A_STEP / self.window
         require(rate >= 0.95 * self.options.rate, f"the clients made only {rate:,.0f} commands a second")
         return {"mean memory, MiB": statistics.mean(sample[1] for sample in samples),
@@ -246,7 +268,7 @@ class Soak:
 
     def draw(self) -> None:
         spans: dict[int, list[float]] = {}
-        for due, took in self.state.latencies:
+        for due, took in self.latencies(self.shoppers):
             spans.setdefault(int((due - self.began) / SAMPLE_SECONDS), []).append(took)
         chart.draw(self.options.chart, {
             "p99 of a step of three round trips, ms (log scale)": [(i * SAMPLE_SECONDS / 60, p99_ms(spans[i])) for i in sorted(spans)],
@@ -266,25 +288,33 @@ class Soak:
         self.wait(self.window / 10)
         self.upgrade()
         self.begin("fill")
+        create_products(self.nodes[0], self.products)
+        for merchant in self.merchants:
+            merchant.start()
         self.fill(1)
         self.begin("filled")
         filled = time.monotonic()
         self.wait(self.window)
         self.kill_and_replace()
         self.restore()
-        self.wait(max(self.window, self.began + self.options.minutes * 60 - time.monotonic()))
-        last = time.monotonic() - self.window
+        self.wait(self.began + self.options.minutes * 60 - self.window - time.monotonic())
+        last, reads_before = time.monotonic(), self.count_reads()
+        self.wait(self.window)
+        served, made = (now - before for now, before in zip(self.count_reads(), reads_before))
         self.state.ends.set()
-        for shopper in self.shoppers:
-            shopper.join()
+        for client in self.shoppers + self.merchants:
+            client.join()
         self.draw()
         self.verify_queue(queue)
         self.verify_data()
+        self.verify_products()
         self.verify_logs()
+        self.say(f"followers served {served:,.0f} of the last {made:,.0f} reads")
+        require(served > made / 3, "followers served too few reads")
         before, after = self.measures(filled), self.measures(last)
         for name in before:
             self.say(f"{name}: {before[name]:,.1f} after the filling, {after[name]:,.1f} at the end")
-        due, slowest = max(self.state.latencies, key=lambda step: step[1])
+        due, slowest = max(self.latencies(self.shoppers + self.merchants), key=lambda step: step[1])
         self.say(f"the slowest step took {slowest:.1f} s, in minute {self.minute(due):.1f}")
         require(slowest < STALL_SECONDS, "clients were stalled")
         require(all(after[name] <= GROWTH_MAX * before[name] for name in before), f"a measure grew by more than {GROWTH_MAX} times")
@@ -297,7 +327,7 @@ def parse_options() -> argparse.Namespace:
     add("--minutes", type=float, default=90, help="length of the run; a slow machine may need more (default %(default)s)")
     add("--gigabytes", type=float, default=5, help="size of the sessions (default %(default)s)")
     add("--memory", type=int, default=1024, metavar="MIB", help="limit of each node with its page cache (default %(default)s)")
-    add("--rate", type=float, default=1000, help="commands a second, beside a job for every 40 (default %(default)s)")
+    add("--rate", type=float, default=1000, help="commands a second, beside a job for every 40 and a product for every 20 (default %(default)s)")
     add("--cpus", type=int, default=os.environ.get("DURAMEN_CPUS", 8), metavar="N",
         help="nodes take the defaults of a machine with so many CPUs; 2 has no ring WAL and no I/O threads (default %(default)s)")
     add("--program", default=os.path.join(ROOT, "build", "release", "duramen"), help="the duramen to test")
