@@ -43,10 +43,16 @@ void place_note_bytes(struct connection *connection, size_t size)
     connection->active_ns = worth_ns < now_ns ? worth_ns : now_ns;
 }
 
+/* A stranger's input is freed at once: on_closed waits for the I/O, and many more may send theirs meanwhile. */
 static void push_out(struct connection *connection)
 {
     connection->http->stats->rejected++;
+    if (is_stranger(connection)) {
+        if (connection->phase == PHASE_HEAD) http_parser_deinit(&connection->parser);
+        buffer_deinit(&connection->in);
+    }
     connection_close(connection);
+    place_count_memory(connection);
 }
 
 /* ---- memory ---- */
@@ -61,10 +67,7 @@ static void limit_strangers(const struct connection *grown)
         struct connection *connection = CONTAINER_OF(link, struct connection, link);
         if (connection->counted_as_stranger == 0 || connection->phase == PHASE_CLOSED) continue;
         held += connection->counted_as_stranger;
-        if (held <= budget / 4 * 3 || connection == grown || !is_stranger(connection)) continue;
-        push_out(connection);
-        buffer_deinit(&connection->in); /* on_closed comes only when its I/O has ended */
-        place_count_memory(connection);
+        if (held > budget / 4 * 3 && connection != grown) push_out(connection);
     }
 }
 

@@ -2,6 +2,7 @@
 """Beside each abuse newcomers get in, a client that was there is answered, memory stays within what is set, and all of
 it is given back. No time is judged here: timed.py does that."""
 
+import signal
 import time
 
 import abuses
@@ -42,6 +43,17 @@ def test_strangers():
     """Each door has its budget, and one stranger may be over it with what the loop has received."""
     with Node(args=abuses.LOCKED) as node:
         withstand(node, abuses.STRANGERS, True, 2 * STRANGERS_BUDGET + (2 << 20))
+
+
+@labels("long")
+def test_strangers_whose_input_arrives_at_once():
+    with Node(args=abuses.LOCKED) as node, node.client() as client, Target(node, 0) as target:
+        client.must("AUTH", PASSWORD)
+        node.signal(signal.SIGSTOP)
+        next(abuses.much_behind_a_guess(target))
+        node.signal(signal.SIGCONT)
+        most = max(info(client, "mem_clients_normal") for _ in range(2000))
+        check(most < 2 * STRANGERS_BUDGET, "bytes of clients' memory", most)
 
 
 @labels("long")
