@@ -21,6 +21,6 @@ layer(cli_top SOURCES top/top.c top/top_ask.c top/top_draw.c top/top_frame.c top
 layer(cli_client SOURCES client/del.c client/get.c client/keys.c client/prompt.c client/prompt_editor.c
   client/prompt_help.c client/prompt_session.c client/prompt_show.c client/scan.c client/set.c client/watch.c
   USES cli_common server_lib PkgConfig::EDIT)
-add_executable(duramen bench_nodes.c completion.c last_start.c main.c serve.c)
+add_executable(duramen bench_nodes.c completion.c help_json.c last_start.c main.c serve.c)
 target_link_libraries(duramen PRIVATE bench_lib server_lib cli_backup cli_client cli_migration cli_top sim_lib)
 set_target_properties(duramen PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

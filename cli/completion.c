@@ -7,7 +7,7 @@
 #include "cli/common/result.h"
 
 /* Completions of bash, zsh and fish, written from the subcommands' own tables.
- * scripts/completion/ has the results, for packages; a test compares. */
+ * scripts/completion/ has the results, for packages; scripts/reference writes them. */
 
 /* Returns the command's next flag from row *index on, and advances *index; NULL after the last. */
 static const struct option_spec *next_flag(const struct subcommand *command, int *index)

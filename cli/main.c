@@ -11,6 +11,7 @@
 #include "bench/bench.h"
 #include "cli/common/cli.h"
 #include "cli/common/result.h"
+#include "cli/help_json.h"
 #include "cluster/map/release.h"
 #include "exec/call/command.h"
 #include "server/server.h"
@@ -180,6 +181,7 @@ static int run_help(char **argv)
     const char *name = argv[find_word(argv, 1, is_command)];
     const struct subcommand *command = name != NULL ? command_named(name) : NULL;
     if (name != NULL && !is_command(name)) return refuse_command(name);
+    if (output_json()) return help_print_json(command);
     if (command != NULL) subcommand_print_help(command);
     if (command == NULL) print_help(stdout);
     return CLI_DONE;

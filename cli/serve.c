@@ -276,6 +276,9 @@ const struct subcommand cli_serve = {"serve", "run a node", run_serve, config_se
         "Runs a node. With an empty data directory it starts a new cluster, or with --join becomes "
         "a member of one. A restart needs only --data: the data directory stores the addresses and "
         "settings of the last start, unless --listen, --http and --peer are all given.\v"
+        "The node stays in the foreground, and prints `ready resp=... http=... peer=...` when it "
+        "serves. At SIGTERM or SIGINT it writes a checkpoint and exits with code 0. SIGHUP does "
+        "what `duramen config reload` does.\n\n"
         "Every flag is also an environment variable (--log-bytes: DURAMEN_LOG_BYTES) and a line of "
         "the configuration file (log-bytes = 4GiB); a flag overrides the environment, which "
         "overrides the file.\n\n"
@@ -291,10 +294,10 @@ static json_t *setting_json(const struct option_spec *setting, const struct conf
     char variable[64];
     config_variable(setting, variable, sizeof variable);
     if (value == NULL) {
-        return json_pack("{ss ss ss? ss? sb ss}", "name", setting->name, "argument",
+        return json_pack("{ss ss ss? ss? sb ss ss}", "name", setting->name, "argument",
             setting->argument, "variable", setting->only_flag ? NULL : variable, "default",
             setting->fallback[0] != '\0' ? setting->fallback : NULL, "in_file",
-            !setting->not_in_file, "help", setting->help);
+            !setting->not_in_file, "changes", setting_changes(setting), "help", setting->help);
     }
     bool hidden = setting->kind == OPTION_SECRET && value->text != NULL;
     return json_pack("{ss so so}", "name", setting->name, "value",
@@ -332,7 +335,7 @@ static void show_config(const struct config *config)
     }
 }
 
-/* In the form of scdoc, the manual's source. */
+/* In the form of scdoc: scripts/reference puts it into the man page. */
 static void list_settings(void)
 {
     const struct option_spec *settings = config_settings;

@@ -8,7 +8,7 @@ set(CMAKE_INSTALL_DEFAULT_DIRECTORY_PERMISSIONS
 set(packaging ${PROJECT_SOURCE_DIR}/packaging)
 
 install(TARGETS duramen RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
-install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR} PATTERN man EXCLUDE)
+install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR} PATTERN man EXCLUDE PATTERN *.in EXCLUDE)
 install(FILES scripts/completion/duramen.bash
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME duramen)
 install(FILES scripts/completion/duramen.fish DESTINATION ${CMAKE_INSTALL_DATADIR}/fish/vendor_completions.d)

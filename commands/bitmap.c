@@ -530,7 +530,7 @@ const struct command commands_bitmap[] = {
         "key [GET type offset]...", "6.0.0", "O(1) for each integer",
         "Get integers among the bits of a string"},
     {"bitop", -4, COMMAND_WRITE, SPECS(KEY_AT(2, OVERWRITE), KEY_RANGE(3, -1, READ)), run_bitop,
-        "(AND|OR|XOR|NOT) target key...", "2.6.0", "O(size of all sources)",
+        "(AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE) target key...", "2.6.0", "O(size of all sources)",
         "Combine strings bit by bit and store the result"},
     {"bitpos", -3, COMMAND_READ, ONE_KEY(READ), run_bitpos, "key bit [first [last [BYTE|BIT]]]",
         "2.8.7", "O(size of the part)", "Find the first bit of a string that is set, or clear"},

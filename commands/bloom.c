@@ -345,8 +345,7 @@ const struct command commands_bloom[] = {
         "key [CAPACITY|SIZE|FILTERS|ITEMS|EXPANSION]", "8.0.0", PER_LAYER,
         "Get the capacity and the size of a Bloom filter"},
     {"bf.insert", -4, COMMAND_WRITE | COMMAND_MANY, ONE_KEY(INSERT), run_insert,
-        "key [CAPACITY capacity] [ERROR error] [EXPANSION expansion] [NOCREATE] [NONSCALING] "
-        "ITEMS item...",
+        "key [CAPACITY capacity] [ERROR error-rate] [EXPANSION expansion] [NOCREATE] [NONSCALING] ITEMS item...",
         "8.0.0", PER_ITEM, "Add items to a Bloom filter, with options for a new one",
         .variant = MANY_ITEMS, .kind = KIND_EDIT},
     {"bf.loadchunk", 4, COMMAND_WRITE, ONE_KEY(WRITE), run_loadchunk, "key cursor data", "8.0.0",
@@ -357,7 +356,7 @@ const struct command commands_bloom[] = {
         "key item...", "8.0.0", PER_ITEM, "Check which of some items a Bloom filter may have",
         .variant = MANY_ITEMS},
     {"bf.reserve", -4, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(INSERT), run_reserve,
-        "key error capacity [EXPANSION expansion] [NONSCALING]", "8.0.0", "O(1)",
+        "key error-rate capacity [EXPANSION expansion] [NONSCALING]", "8.0.0", "O(1)",
         "Create an empty Bloom filter"},
     {"bf.scandump", 3, COMMAND_READ, ONE_KEY(READ), run_scandump, "key cursor", "8.0.0", PER_BYTE,
         "Get a Bloom filter in chunks"},

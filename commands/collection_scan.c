@@ -160,7 +160,7 @@ const struct command commands_collection_scan[] = {
         "Incrementally iterate the members of a set", .kind = KIND_SCAN, .variant = TYPE_SET,
         .group = "set"},
     {"zscan", -3, COMMAND_READ, ONE_KEY(READ), run_collection_scan,
-        "key cursor [MATCH pattern] [COUNT count]", "2.8.0", PAGE,
+        "key cursor [MATCH pattern] [COUNT count] [NOSCORES]", "2.8.0", PAGE,
         "Incrementally iterate the members and scores of a sorted set", .kind = KIND_SCAN,
         .variant = TYPE_ZSET, .group = "sorted-set"},
     {.name = NULL},

@@ -176,7 +176,7 @@ const struct command commands_database[] = {
         "O(size of the value)", "Move a key to another database",
         .check_permissions = check_buckets},
     {"swapdb", 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_KEYSPACE, SPECS(ALL_KEYS(READ_WRITE)),
-        run_swapdb, "bucket bucket", "4.0.0", "O(size of both databases)", "Swap two databases",
+        run_swapdb, "bucket other-bucket", "4.0.0", "O(size of both databases)", "Swap two databases",
         .categories = "@keyspace @write @fast @dangerous", .group = "server",
         .check_permissions = check_buckets,
         .hooks = &(const struct command_hooks){.route = route_swapdb}},

@@ -193,10 +193,10 @@ static void run_stored_put(struct call *call)
 
 const struct command commands_dump[] = {
     {"dump", 2, COMMAND_READ, ONE_KEY(READ), run_dump, "key", "2.6.0", "O(size of the value)",
-        "Get the value of a key in the format of Redis"},
+        "Serialize the value of a key in Redis' format"},
     {"restore", -4, COMMAND_WRITE, ONE_KEY(OVERWRITE), run_restore,
-        "key ttl-ms dump [REPLACE] [ABSTTL]", "2.6.0", "O(size of the value)",
-        "Create a key from what DUMP has given", .categories = "@keyspace @write @slow @dangerous"},
+        "key ttl-ms dump [REPLACE] [ABSTTL] [IDLETIME seconds|FREQ count]", "2.6.0", "O(size of the value)",
+        "Create a key from a payload of DUMP", .categories = "@keyspace @write @slow @dangerous"},
     {"stored|get", 3, COMMAND_READ | COMMAND_VERSIONED, ONE_KEY(READ), run_stored_get, "", "1.0.0",
         "O(1)", "Get a small collection as it is stored", .permitted_as = "get",
         .categories = "@keyspace @read"},

@@ -458,14 +458,20 @@ static void run_search(struct call *call)
     ((search.options & STORE) != 0 ? store_hits : answer_hits)(&search, &hits);
 }
 
+#define UNIT "(M|KM|FT|MI)"
+#define ORDER_OPTIONS " [ASC|DESC] [COUNT count [ANY]]"
+#define WITH_OPTIONS " [WITHCOORD] [WITHDIST] [WITHHASH]"
+#define STORE_OPTIONS " [STORE target|STOREDIST target]"
+#define RADIUS_OPTIONS "radius " UNIT ORDER_OPTIONS WITH_OPTIONS
+#define AREA "((FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius " UNIT "|BYBOX width height " UNIT ")|BYPOLYGON count (longitude latitude)...)" ORDER_OPTIONS
 #define OF_EACH "O(log(N)) for each member"
 #define OF_AREA "O(log(N)+M) where M is the number of places in and near the shape"
 
 const struct command commands_geo[] = {
     {"geoadd", -5, COMMAND_WRITE | COMMAND_MANY, ONE_KEY(WRITE), run_geoadd,
-        "key [NX|XX] [CH] longitude latitude member [longitude latitude member]...", "3.2.0",
+        "key [NX|XX] [CH] (longitude latitude member)...", "3.2.0",
         OF_EACH, "Add places to a sorted set", .kind = KIND_EDIT},
-    {"geodist", -4, COMMAND_READ, ONE_KEY(READ), run_geodist, "key member member [M|KM|FT|MI]",
+    {"geodist", -4, COMMAND_READ, ONE_KEY(READ), run_geodist, "key member other-member [M|KM|FT|MI]",
         "3.2.0", "O(log(N))", "Get the distance between two places"},
     {"geohash", -2, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_geohash, "key [member]...",
         "3.2.0", OF_EACH, "Get places as geohash strings"},
@@ -474,29 +480,27 @@ const struct command commands_geo[] = {
     {"georadius", -6, COMMAND_WRITE,
         SPECS(KEY_AT(1, READ), KEY_OPTION("STORE", 6, OVERWRITE, .last = 0),
             KEY_OPTION("STOREDIST", 6, OVERWRITE, .last = 0)),
-        run_search, "key longitude latitude radius (M|KM|FT|MI) [option]...", "3.2.0", OF_AREA,
+        run_search, "key longitude latitude " RADIUS_OPTIONS STORE_OPTIONS, "3.2.0", OF_AREA,
         "Get or store the places within a distance of a point", .find_keys = find_store_key,
         .variant = RADIUS_OF_PLACE | MAY_STORE},
     {"georadius_ro", -6, COMMAND_READ, ONE_KEY(READ), run_search,
-        "key longitude latitude radius (M|KM|FT|MI) [option]...", "3.2.10", OF_AREA,
+        "key longitude latitude " RADIUS_OPTIONS, "3.2.10", OF_AREA,
         "Get the places within a distance of a point", .variant = RADIUS_OF_PLACE},
     {"georadiusbymember", -5, COMMAND_WRITE,
         SPECS(KEY_AT(1, READ), KEY_OPTION("STORE", 5, OVERWRITE, .last = 0),
             KEY_OPTION("STOREDIST", 5, OVERWRITE, .last = 0)),
-        run_search, "key member radius (M|KM|FT|MI) [option]...", "3.2.0", OF_AREA,
+        run_search, "key member " RADIUS_OPTIONS STORE_OPTIONS, "3.2.0", OF_AREA,
         "Get or store the places within a distance of a member", .find_keys = find_store_key,
         .variant = RADIUS_OF_MEMBER | MAY_STORE},
     {"georadiusbymember_ro", -5, COMMAND_READ, ONE_KEY(READ), run_search,
-        "key member radius (M|KM|FT|MI) [option]...", "3.2.10", OF_AREA,
+        "key member " RADIUS_OPTIONS, "3.2.10", OF_AREA,
         "Get the places within a distance of a member", .variant = RADIUS_OF_MEMBER},
     {"geosearch", -7, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_search,
-        "key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width "
-        "height unit) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
+        "key " AREA WITH_OPTIONS,
         "6.2.0", OF_AREA, "Get the places within a circle, a box or a polygon", .variant = SEARCH},
     {"geosearchstore", -8, COMMAND_WRITE | COMMAND_MANY,
         SPECS(KEY_AT(1, OVERWRITE), KEY_AT(2, READ)), run_search,
-        "target source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius "
-        "unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]",
+        "target source " AREA " [STOREDIST]",
         "6.2.0", OF_AREA, "Store the places within a circle, a box or a polygon",
         .variant = SEARCH | SEARCH_STORE},
     {.name = NULL},

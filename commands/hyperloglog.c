@@ -286,7 +286,7 @@ const struct command commands_hyperloglog[] = {
     {"pfcount", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_pfcount, "key...", "2.8.9",
         PER_KEY, "Estimate how many different elements HyperLogLogs have seen"},
     {"pfdebug", 3, COMMAND_WRITE | COMMAND_ADMIN, SPECS(KEY_AT(2, READ_WRITE)), run_pfdebug,
-        "subcommand key", "2.8.9", "O(1)", "Look into a HyperLogLog"},
+        "(ENCODING|GETREG|TODENSE) key", "2.8.9", "O(1)", "Inspect or convert the encoding of a HyperLogLog"},
     {"pfmerge", -2, COMMAND_WRITE, SPECS(KEY_AT(1, READ_INSERT), KEY_RANGE(2, -1, READ)),
         run_pfmerge, "target [key]...", "2.8.9", PER_KEY, "Merge HyperLogLogs into one"},
     {"pfselftest", 1, COMMAND_ADMIN, NO_KEYS, run_pfselftest, "", "2.8.9", "O(1)",

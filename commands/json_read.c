@@ -524,7 +524,7 @@ const struct command commands_json_read[] = {
         "Find the first occurrence of a value in JSON arrays"},
     {"json.arrlen", -2, COMMAND_READ, ONE_KEY(READ), run_arrlen, "key [path]", "8.0.0", BY_PATH,
         "Get the lengths of JSON arrays"},
-    {CONTAINER_ROW("json.debug", "8.0.0", "A container for commands that inspect JSON documents")},
+    {CONTAINER_ROW("json.debug", "8.0.0", "Commands that inspect JSON documents")},
     {HELP_ROW("json.debug|help", "8.0.0")},
     {"json.debug|memory", -3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_memory, "key [path]",
         "8.0.0", BY_SIZE, "Get the sizes of JSON values in bytes"},

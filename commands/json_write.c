@@ -739,7 +739,7 @@ const struct command commands_json_write[] = {
         BY_SIZE, "Apply a merge patch to JSON values", .kind = KIND_EDIT},
     {"json.mset", -4, COMMAND_WRITE,
         SPECS(SPEC(KEY, READ_WRITE, .first = 1, .last = -1, .step = 3)), run_mset,
-        "key path value [key path value]...", "8.0.0", BY_SIZE,
+        "(key path value)...", "8.0.0", BY_SIZE,
         "Set values in several JSON documents atomically"},
     {"json.numincrby", 4, COMMAND_WRITE, ONE_KEY(READ_WRITE), run_calculate, "key path value",
         "8.0.0", BY_PATH, "Increment JSON numbers", .variant = ADD, .kind = KIND_EDIT},

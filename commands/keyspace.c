@@ -358,6 +358,6 @@ const struct command commands_keyspace[] = {
     {"scan", -2, COMMAND_READ | COMMAND_KEYSPACE, SPECS(VISIBLE_KEYS), run_scan,
         "cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0",
         "O(1) for every call, O(N) for a complete iteration",
-        "Incrementally iterate the keys space", .kind = KIND_SCAN},
+        "Get the next page of keys", .kind = KIND_SCAN},
     {.name = NULL},
 };

@@ -178,7 +178,7 @@ static void run_lcs(struct call *call)
 
 const struct command commands_lcs[] = {
     {"lcs", -3, COMMAND_READ, SPECS(KEY_RANGE(1, 2, READ)), run_lcs,
-        "key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", "7.0.0",
+        "key other-key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", "7.0.0",
         "O(product of the sizes)", "Find the longest common subsequence of two strings"},
     {.name = NULL},
 };

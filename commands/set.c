@@ -229,9 +229,9 @@ const struct command commands_set[] = {
         run_srem, "key member...", "1.0.0", EACH, "Remove members from a set", .variant = TYPE_SET,
         .kind = KIND_EDIT, .member_at = 2},
     {"sunion", -2, COMMAND_READ, SPECS(KEY_RANGE(1, -1, READ)), run_combine, "key...", "1.0.0", ALL,
-        "Unite sets", .variant = UNION},
+        "Get the union of sets", .variant = UNION},
     {"sunionstore", -3, COMMAND_WRITE, SPECS(KEY_AT(1, OVERWRITE), KEY_RANGE(2, -1, READ)),
-        run_combine_store, "target key...", "1.0.0", ALL, "Unite sets and store the result",
+        run_combine_store, "target key...", "1.0.0", ALL, "Store the union of sets",
         .variant = UNION},
     {.name = NULL},
 };

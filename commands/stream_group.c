@@ -153,7 +153,7 @@ static void run_delconsumer(struct call *call)
 }
 
 const struct command commands_stream_group[] = {
-    {CONTAINER_ROW("xgroup", "5.0.0", "A container for commands on the groups of a stream")},
+    {CONTAINER_ROW("xgroup", "5.0.0", "Commands for the consumer groups of a stream")},
     {"xgroup|create", -5, COMMAND_WRITE, SPECS(KEY_AT(2, INSERT)), run_create,
         "key group (id|$) [MKSTREAM] [ENTRIESREAD count]", "5.0.0", "O(log N)", "Create a group"},
     {"xgroup|createconsumer", 5, COMMAND_WRITE, SPECS(KEY_AT(2, INSERT)), run_createconsumer,
@@ -166,6 +166,6 @@ const struct command commands_stream_group[] = {
     {HELP_ROW("xgroup|help", "5.0.0")},
     {"xgroup|setid", -5, COMMAND_WRITE, SPECS(KEY_AT(2, WRITE)), run_setid,
         "key group (id|$) [ENTRIESREAD count]", "5.0.0", "O(log N)",
-        "Set the last id that a group was given"},
+        "Set the last id that was delivered to a group"},
     {.name = NULL},
 };

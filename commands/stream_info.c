@@ -274,7 +274,7 @@ static void run_stream(struct call *call)
 }
 
 const struct command commands_stream_info[] = {
-    {CONTAINER_ROW("xinfo", "5.0.0", "A container for commands that describe a stream")},
+    {CONTAINER_ROW("xinfo", "5.0.0", "Commands that describe a stream")},
     {"xinfo|consumers", 4, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_consumers, "key group",
         "5.0.0", "O(log N) for each consumer", "Get the consumers of a group"},
     {"xinfo|groups", 3, COMMAND_READ, SPECS(KEY_AT(2, READ)), run_groups, "key", "5.0.0",

@@ -569,8 +569,7 @@ const struct command commands_stream_write[] = {
         "O(log N) for each id", "Acknowledge entries for a group, and delete them from the stream",
         .variant = ACKNOWLEDGES, .kind = KIND_EDIT},
     {"xadd", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xadd,
-        "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer iid] "
-        "[(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) field value [field value]...",
+        "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer idempotent-id] [(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) (field value)...",
         "5.0.0", "O(log N)", "Append an entry to a stream", .kind = KIND_EDIT},
     {"xcfgset", -2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_xcfgset,
         "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", "8.6.0", "O(log N)",
@@ -582,7 +581,7 @@ const struct command commands_stream_write[] = {
         run_xdelex, "key [KEEPREF|DELREF|ACKED] IDS count id...", "8.2.0", "O(log N) for each id",
         "Delete entries from a stream, with regard to its groups", .kind = KIND_EDIT},
     {"xsetid", -3, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_xsetid,
-        "key id [ENTRIESADDED count] [MAXDELETEDID id]", "5.0.0", "O(log N)",
+        "key id [ENTRIESADDED count] [MAXDELETEDID deleted-id]", "5.0.0", "O(log N)",
         "Set the last id of a stream"},
     {"xtrim", -4, COMMAND_WRITE | COMMAND_REMOVES, ONE_KEY(DELETE), run_xtrim,
         "key (MAXLEN|MINID) [=|~] bound [LIMIT count] [KEEPREF|DELREF|ACKED]", "5.0.0", "O(log N)",

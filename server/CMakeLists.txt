@@ -16,7 +16,7 @@ layer(server_redis
           redis/session_input.c redis/session_memory.c redis/session_output.c redis/session_timeouts.c
           redis/command_connection.c redis/command_server.c redis/command_describe.c redis/command_cluster.c
           redis/command_sentinel.c redis/sentinel.c redis/sentinel_events.c redis/probes.c redis/command_monitor.c redis/command_latency.c redis/command_memory.c
-          redis/command_page.c redis/command_sync.c redis/command_tracking.c redis/command_pause.c redis/command_client_list.c
+          redis/command_arguments.c redis/command_page.c redis/command_sync.c redis/command_tracking.c redis/command_pause.c redis/command_client_list.c
   USES server_observe commands)
 layer(server_http SOURCES http/http.c http/connection.c http/head.c http/login.c http/request.c http/rights.c http/commands.c http/outcome.c
   http/response.c http/data.c http/txn.c http/json_answer.c http/way.c http/reports.c http/reload.c http/drain.c http/backup.c http/restore.c

@@ -186,7 +186,7 @@ def file_groups() -> dict[str, set[str]]:
     """The files on which only some tests depend. A change to any other file reopens the whole long run."""
     files = source_files(SOURCE)
     return {
-        "documents": {path for path in files if path.endswith(".md") or path.startswith(("docs/images/", "docs/man/"))},
+        "documents": {path for path in files if path.endswith(".md") or path.startswith(("docs/images/", "docs/man/", "docs/reference/"))},
         "scripts": {os.path.relpath(test.command[0], SOURCE) for test in _functions()},
         "programs": {path for path in files if re.fullmatch(TEST_PROGRAM, path)},
         "bugs": {path for path in files if path.startswith("tests/bugs/")},

@@ -168,11 +168,7 @@ static void put_entry(struct buffer *out, const struct catalog_entry *entry)
     const char *syntax = command != NULL ? command->syntax : "";
     if (strcmp(entry->name, "help") == 0) syntax = "[command [subcommand]|@group]";
     put_name(out, entry->name, false);
-    if (*syntax != '\0') buffer_printf(out, " ");
-    for (; *syntax != '\0'; syntax++) {
-        if (*syntax != '(' && *syntax != ')') buffer_printf(out, "%c", *syntax);
-    }
-    buffer_printf(out, "\n    %s\n", entry->summary);
+    buffer_printf(out, "%s%s\n    %s\n", *syntax != '\0' ? " " : "", syntax, entry->summary);
 }
 
 static void put_overview(const struct catalog *catalog, struct buffer *out)

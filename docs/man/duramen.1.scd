@@ -2,7 +2,7 @@ duramen(1)
 
 # NAME
 
-duramen - durable key-value store that speaks the Redis protocol and HTTP
+duramen - durable, replicated key-value store that speaks the Redis protocol and HTTP
 
 # SYNOPSIS
 
@@ -12,226 +12,17 @@ duramen - durable key-value store that speaks the Redis protocol and HTTP
 
 # DESCRIPTION
 
-Duramen acknowledges a write when it is on disk. It keeps data in LMDB, new writes in memory, and a write-ahead log
-before both. Clients of Redis and HTTP can use it; see the README for what is supported and what is promised.
+Duramen is a key-value store for clients of Redis and of HTTP. It runs as one node, or as a cluster that replicates all data with
+Raft, by default to three nodes. It acknowledges a write when that is on disk on a majority of its replicas. Any node accepts any
+command. If a node fails, the others elect new leaders and later rebuild its replicas.
+
+The same program is the server, the client and the operator's tool. A command's flags may also stand before its name.
 
 # COMMANDS
 
-Every command takes *--json*, and then prints its result, or _{"error":{"code":...,"message":...}}_, as JSON on standard output;
-docs/JSON.md has the shapes. A command's flags may also stand before its name. *duramen help* _COMMAND_ lists them.
+; commands: begin (scripts/reference writes this part)
 
-*serve*
-	Runs a node in the foreground. Prints _ready resp=... http=... peer=..._ on standard output when it serves. On SIGTERM and
-	SIGINT it writes a checkpoint and ends with exit code 0; SIGHUP does what *config reload* does; others are logged and change nothing.
-	With TLS the line ends with _tls-resp=... tls-http=..._. A restart needs only *--data*: the data directory stores the addresses
-	and settings of the last start, unless *--listen*, *--http* and *--peer* are all given.
-
-*get* KEY [--raw | --hex] [--hex-key] [-b _BUCKET_]
-	Prints the value of a key and a line end; with *--raw* exactly its bytes. *--hex* prints hex digits, and *--hex-key* reads KEY
-	as such. *-b* names a bucket, which must exist. A key that begins with \- and is no number must follow \-\-.
-
-*set* KEY [VALUE | --file _FILE_] [--ttl _TIME_] [--raw | --hex] [--hex-key] [-b _BUCKET_], *put*
-	Stores a value and prints _OK_. Without VALUE, or if that is \-, it stores standard input; after \-\- or
-	with *--raw* a dash is a dash. With *--hex* the value is in hex digits. A bucket that does not exist is made. A write whose
-	outcome is not known is not sent again; the command says so and fails.
-
-*del* KEY... [--hex-key] [-b _BUCKET_]
-	Deletes keys and prints how many existed. The exit status is 5 if none did.
-
-*scan* [PREFIX] [--values] [--limit _N_] [--raw | --hex] [--hex-key] [-b _BUCKET_]
-	Lists the keys that begin with PREFIX, one a line, in the order of their bytes. What is not one line of text is put in quotes,
-	with escapes.
-
-*watch* PREFIX [--from _POSITION_] [--positions] [--limit _N_] [--wait _TIME_] [--raw | --hex] [--hex-key] [-b _BUCKET_]
-	Prints _put KEY VALUE_, _delete KEY_ or _clear_ for each change, and _reset_ if changes were missed. If its node dies it goes
-	on through another, and gives up after *--wait* (20s) without any. *--positions* and *--json* print positions for *--from*.
-
-*cli* --eval _FILE_ [KEY...] [, ARGUMENT...]
-	Runs the Lua script in _FILE_, or on standard input for *-*, with these keys and arguments.
-
-*cli* [COMMAND [ARGUMENT...]] [--raw | --no-raw | --hex | --json] [--history _FILE_|off]
-	Sends any command as redis-cli does: the one that is given, or one for each line of standard input; the exit status is 1 if
-	one has failed, and a failed SELECT, AUTH, HELLO, RESET, MULTI or WATCH stops the input.
-	On a terminal it shows a prompt with line editing, Tab completion, *help*, and a history without passwords in
-	_~/.duramen_history_, or where DURAMEN_HISTORY says. If the connection is lost, the next node of *--node* takes over; a write
-	whose outcome is not known is not sent again.
-
-*status* [--node _HOST:PORT_[,...]] [--wait[=TIME] | --watch[=TIME]] [--details]
-	Begins with one line: OK, DEGRADED (writes are taken, but something needs attention) or NO WRITES, why, and what to do.
-	Then a row for each node: up or dead since when, ranges led, replicas complete and missing, disk, memory, version, and when
-	repair begins. Any living node will do. The exit status is 0 for OK, else 1. *--wait* waits until it is OK, for a minute
-	or for TIME, also while no node answers yet. *--watch* shows it again every second, or every TIME, and asks other members
-	when its node dies. *--details* shows all figures of the node in place of the rows. NO_COLOR turns colour off.
-
-*top* [--node _HOST:PORT_[,...]] [--interval TIME] [--count N | --once]
-	Shows the whole cluster live: the first line of *status*, rates and p99 of each node, moves, the slowest commands, and the
-	busiest keys, ranges and clients of the last five seconds. q quits. Without a terminal, with TERM=dumb, *--count* or *--once*
-	it prints plain frames, the first after one interval (1s); with *--json* one line for each. NO_COLOR turns colour off.
-
-*member* list, *member* remove NAME, *member* replace NAME
-	Lists the members of the cluster; removes one for good, after its data was copied to others; or allows a new node with an
-	empty data directory to take the name and place of a dead one. Refused if some range would lose its majority. A removal that
-	leaves fewer than three running nodes warns.
-
-*member* replicas N
-	Gives each range N replicas. From then on the nodes' *--replicas* does not count.
-
-*leader* transfer NAME [--range N]
-	Moves the leadership of all ranges, or of one, to a member. It stays there for ten minutes, or until
-	the node that it was taken from restarts. The number of ranges that it prints includes range 0, which holds the list of members.
-
-*move* list, *move* pause [--all], *move* resume, *move* limit RATE [--at-once N]
-	Shows the ranges that are being copied from node to node, and the buckets being regrouped; stops that until *resume*; or limits what each node sends in a
-	second (50MiB; off; default). Ranges with fewer live replicas than they should have are copied in a pause, too, unless *--all*
-	is given.
-
-*route* KEY [--node _HOST:PORT_]
-	Shows a key's identifier, range, replicas and leader, and the nodes that a request for it passes, with either *--routing*.
-
-*bucket* create NAME --mode leader|directory|quorum|gossip [--replicas N] [--protocol arrow|ivy|arvy] [--policy _POLICY_] [--tree _TREE_]
-	Makes a bucket of a kind. In a _directory_ bucket, a key's lease and value move to the node that uses the key.
-
-*bucket* set NAME [--max-keys N] [--max-bytes _SIZE_] [--eviction _POLICY_]
-	Changes the quota of a bucket; 0 is none. At its quota it refuses writes that add to it, or evicts by one of Redis' policies. *create* takes these, too.
-
-*bucket* set NAME --layout auto|spread|together
-	With _together_, gathers the bucket's keys into one range, so that any of them go into one transaction; with _spread_, returns
-	them to all ranges. With _auto_, the default, the bucket is gathered automatically when a command needs that, up to *--gather-limit*.
-	The bucket keeps serving, and *move list* shows the progress. *--together* is short for *--layout together*. *create* takes these, too.
-
-*bucket* list, *bucket* info NAME, *bucket* drop NAME
-	Shows buckets; drops one with all it has, unless a client holds the lease on one of its keys.
-
-*own* KEY [--bucket NAME] [--ttl _TIME_] [--wait _TIME_] [--node _HOST:PORT_[,...]] -- _COMMAND_ [_ARG_...]
-	Waits for the exclusive lease on a key (60s), and runs a command while holding it, with the lease's epoch in DURAMEN_FENCE, and
-	DURAMEN_KEY and DURAMEN_BUCKET. The lease is renewed continuously; it expires *--ttl* (10s) after the last renewal. If it is
-	lost, or about to expire, the command gets SIGTERM, then SIGKILL after 5 s or when the lease expires. Signals are passed on. What the command has started is ended with it, unless it ends by itself.
-	If a node does not answer, the next one is asked, and then the members that they have named. The exit status is the command's (128 + N if
-	signal N ended it; 126 or 127 if it cannot be run), or 1 if the lease was not granted or was lost.
-
-*directory* KEY [--bucket NAME] [--node _HOST:PORT_]
-	Shows which node holds the lease on a key, which nodes wait for it, the tree by which requests for it travel, and what has happened lately.
-
-*backup* --out _FILE_ [--key-file _FILE_] [--after _COMMAND_] [--node _HOST:PORT_] [--local | --salvage]
-	Copies all data of a running cluster, as of one moment, into one compressed and checksummed file. Any node can be asked.
-	The file appears, or is replaced, when all of it is on disk and was checked; until then it is called FILE.partial. \- is
-	standard output. To a device or a named pipe the backup is written as it comes. With \--local it is only what this node
-	itself has, perhaps old. \--salvage needs no majority, and takes the newest replica of each range from the nodes that answer;
-	if a range is gone, it exits with 1, and *restore* needs \--allow-lost-ranges. \--key-file encrypts it; *restore* and *verify* take
-	the same flag. \--after runs a shell command once the file is verified, with its path as $1 and in DURAMEN_BACKUP_FILE, for
-	\--after-timeout at most; if that fails, so does the backup.
-
-*backup* --dir _DIR_ [--keep _N_] [--retain _TIME_] [--every _TIME_] [--key-file _FILE_] [--after _COMMAND_]
-	The same into a new file in DIR, named by the time in UTC. Then all but the newest N good backups of this cluster are
-	removed, except those that a restore into the span of \--retain needs; other files stay.
-	With \--every it goes on until it is stopped, also after failures. duramen-backup.timer runs it
-	hourly, with the settings in /etc/duramen/backup.conf, once it is enabled.
-
-*backup* --continuous --dir _PLACE_ [--keep _N_] [--retain _TIME_] [--every _TIME_]
-	Also stores the log every second. PLACE is a directory, or s3://BUCKET/PREFIX with the usual AWS variables.
-
-*backup* --retire
-	Tells the cluster that its continuous backup was stopped for good, so that *status* no longer warns of it.
-
-*backup* --make-key _FILE_
-	Writes a new key for \--key-file.
-
-*drain* [--node _HOST:PORT_] [--timeout _TIME_] [--kubernetes]
-	Waits until the cluster can spare that node, which serves all the while. Stop the node within a minute. In a pod,
-	\--kubernetes first removes the member if its StatefulSet was scaled down.
-
-*compact* [--node _HOST:PORT_]
-	Gives disk space that removed data has left in that node's store back to the file system. An idle node does it by itself.
-
-*restore* --in _FILE_ --node _HOST:PORT_
-	Fills the running, empty cluster of that node from a backup, and compares what is there then. If it is interrupted, the same
-	command goes on.
-
-*restore* --in _FILE_ --data _DIR_ [--dry-run]
-	Makes a data directory, which must be absent or empty, from a backup (\- is standard input). The restored node is a new cluster.
-
-*restore* --in _PLACE_ [--list | --at _TIME_ | --before _ID_] [--bucket _NAME_ [--as _NAME_ | --replace]]
-	With \--data or \--node, restores the state of a time; with \--bucket, only that bucket, while the cluster serves.
-	If the backups lack that state, it changes nothing, and names the flag that accepts what they have.
-	In a versioned S3 bucket, it also reads deleted backups if it needs them; \--deleted yes or no overrides that.
-
-*import* _FILE_|_DIR_ [--dry-run]
-	Loads an RDB file, or an append-only file or directory, of Redis or Valkey into the running cluster (\- is standard input).
-
-*follow* redis[s]://[_USER_:_PASSWORD_@]_HOST_:_PORT_
-	Copies a running Redis or Valkey and follows it; the same command resumes. *follow --promote* opens the buckets for writes.
-
-*export* --out _FILE_ [--for redis-7|redis-8|redis-8.0|valkey]
-	Writes the data of one moment as an RDB file, and the commands that create its search indexes to _FILE_.indexes.
-
-*verify* _DIR_|_FILE_
-	Checks every checksum of a stopped node's data or of a backup (\- is standard input), and compares a node's search indexes with
-	their documents. Damage is named on standard error.
-
-*bench*
-	Puts load on a server, or on a storage engine in process. *--workload own* reads and writes each key under its lease, and
-	*own-incr* counts, in a directory bucket that is made for it; *--locality 90* has nine of ten requests about keys of the node that is asked.
-	*jobs* runs a program that reads ten keys and writes two; *trips* does the same by round trips.
-
-*sim*
-	Runs the deterministic simulator: nodes over simulated disks, stores, clocks and network, with faults drawn from a seed (*--scenario* says of which kinds, and *--help* lists them);
-	*--nodes 1* compares one node with a model. *--campaign* runs seeds on all CPUs until SIGINT or SIGTERM and
-	writes those that fail to sim-failures.txt. Exit status 1: a guarantee was broken; 3: no progress after the faults ended. *--scenario chord* simulates the ring of
-	*--routing chord* with up to 100,000 nodes that come and go (*--churn*), and tells hops, wrong and late lookups; *--scenario directory* the trees along which a key's lease travels.
-
-*secret* rotate [FILE] [--until STEP] | status
-	Changes the secret of all members while they run, to a random one or that of FILE; or shows the fingerprints of what each uses and accepts.
-
-*secret* new FILE | show FILE | combine FILE --use FILE [--new FILE | --old FILE]
-	Makes a secret file, shows its fingerprints, or writes one with two secrets, which a node reads at SIGHUP.
-
-*passwd*
-	Reads a password and prints its argon2id hash, which _requirepass_ and password files take.
-
-*cert* [--dir DIR] [--host HOST,...] [--name NAME] [--client USER,...] [--days N] [--force]
-	Makes a CA, a certificate for a node and one for a client, as NAME.crt and NAME.key in _DIR_ (default tls). A CA that is
-	there signs what is asked for. Nothing is replaced without --force, and the CA never.
-
-*config* check|show|list
-	check: reports wrong settings. show: prints every setting and where it came from; the output is a valid
-	configuration file. list: prints all settings that exist.
-
-*config reload* [--node _HOST:PORT_]
-	Makes one node read its certificate, key, CA file and cluster secret again. No connection ends. If a file is wrong, the node
-	keeps what it has, and the exit code is 1.
-
-*completion* bash|zsh|fish
-	Prints the completions of a shell.
-
-*version*
-	Prints the version.
-
-# REACHING A NODE
-
-Every command that talks to a node takes these.
-
-*--node* _HOST:PORT_[,...], DURAMEN_NODE
-	RESP or HTTP addresses of nodes (default: this machine's, on the default ports). A port alone is one of this machine, a host
-	alone has the default port, and redis://, rediss://, http:// or https:// may stand before it. They are tried in turn; one
-	that says nothing for 2 s is passed over.
-
-*--user* NAME, DURAMEN_USERNAME
-	logs in as this user
-
-*--password-file* FILE, or the password itself in DURAMEN_PASSWORD
-	file whose first line is the password; *bench* has *--password* instead
-
-*--tls*, DURAMEN_USE_TLS=yes
-	connects with TLS, and verifies the node's certificate and name; each of the next four implies it
-
-*--ca* FILE, DURAMEN_CA_FILE
-	trusts these CAs in place of the system's
-
-*--sni* NAME, DURAMEN_SNI
-	expects this name in the certificate, in place of the host of *--node*
-
-*--cert* FILE, DURAMEN_CERT_FILE, *--key* FILE, DURAMEN_KEY_FILE
-	a client certificate and its key
+; commands: end
 
 # SETTINGS
 
@@ -240,7 +31,7 @@ the environment, which wins over the file. Sizes: 64MiB, 1GB, 1048576. Times: 50
 host:port, a port of this machine, [::1]:port, off. # and ; begin comments at the start of a line and after a space; a
 value may stand in quotes.
 
-; settings: begin
+; settings: begin (scripts/reference writes this part)
 
 *--data* DIR, DURAMEN_DATA
 	data directory of this node; created if it does not exist
@@ -515,4 +306,4 @@ _/var/lib/duramen_
 
 # SEE ALSO
 
-*redis-cli*(1), /usr/share/doc/duramen
+*redis-cli*(1), /usr/share/doc/duramen/reference/commands.md, and the other pages of the manual in /usr/share/doc/duramen

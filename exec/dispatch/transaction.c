@@ -440,7 +440,7 @@ static void run_exec(struct call *call)
 
 const struct command commands_transaction[] = {
     {"discard", 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_SETS_STATE, NO_KEYS,
-        run_discard, "", "2.0.0", "O(N), when N is the number of queued commands",
+        run_discard, "", "2.0.0", "O(N) where N is the number of queued commands",
         "Discard all commands issued after MULTI", .allow_busy = true,
         .categories = "@fast @transaction"},
     {"exec", 1, COMMAND_WRITE | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_EXEC, NO_KEYS,
@@ -455,7 +455,7 @@ const struct command commands_transaction[] = {
     {"watch", -2, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
         SPECS(KEY_RANGE(1, -1, METADATA)), run_watch, "key...", "2.2.0",
         "O(N) where N is the number of keys to watch",
-        "Watch the given keys to determine execution of the MULTI/EXEC block",
+        "Make the next EXEC fail if one of the keys changes",
         .categories = "@fast @transaction"},
     {.name = NULL},
 };

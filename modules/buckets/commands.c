@@ -394,27 +394,27 @@ static struct plan receive_select(struct call *call)
     return is_new ? database_find(call, database, &bucket) : plan_of(PLAN_PASS);
 }
 
+#define QUOTA_OPTIONS "[(MAXKEYS|MAX_KEYS) count] [(MAXBYTES|MAX_BYTES|MAXMEMORY) size] [(EVICTION|MAXMEMORY-POLICY) (NOEVICTION|ALLKEYS-LRU|ALLKEYS-LFU|ALLKEYS-RANDOM|VOLATILE-LRU|VOLATILE-LFU|VOLATILE-RANDOM|VOLATILE-TTL)]"
+
 const struct command commands_bucket[] = {
     {"bucket", -2, 0, NO_KEYS, NULL, "", "1.0.0", "Depends on subcommand",
-        "A container for commands about buckets"},
+        "Commands for buckets"},
     {"bucket|create", -5, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2)), run_create,
-        "bucket MODE (leader|directory|quorum|gossip) [TOGETHER] [REPLICAS count] [PROTOCOL "
-        "(arrow|ivy|arvy)] [POLICY policy] [TREE tree] [MAXKEYS count] [MAXBYTES size] [EVICTION "
-        "policy]",
+        "bucket MODE (LEADER|DIRECTORY|QUORUM|GOSSIP) [TOGETHER] [REPLICAS count] [PROTOCOL (ARROW|IVY|ARVY)] [POLICY (ARROW|IVY|RANDOM|EDGE-MIN|RATIO|PAIR-MIN|DYNAMIC-STAR)] [TREE (ZONESTAR|STAR|ATTACH3|MST)] " QUOTA_OPTIONS,
         "1.0.0", "O(1)", "Create a bucket with the given mode",
         .categories = "@admin @slow @dangerous"},
     {"bucket|drop", 3, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_drop, "bucket",
-        "1.0.0", "O(N) with its keys", "Drop a bucket and all its keys",
+        "1.0.0", "O(N) for N keys", "Drop a bucket and all its keys",
         .categories = "@keyspace @write @admin @slow @dangerous"},
     {"bucket|help", 2, 0, NO_KEYS, reply_help, "", "1.0.0", "O(1)",
-        "Return helpful text about the different subcommands"},
+        "Show helpful text about the different subcommands"},
     {"bucket|info", 3, COMMAND_FOLLOWS, SPECS(BUCKET_AT(2), ALL_KEYS(READ)), run_info, "bucket",
         "1.0.0", "O(1)", "Get the mode and settings of a bucket"},
-    {"bucket|list", 2, 0, NO_KEYS, run_list, "", "1.0.0", "O(N) with the buckets",
+    {"bucket|list", 2, 0, NO_KEYS, run_list, "", "1.0.0", "O(N) for N buckets",
         "List all named buckets"},
     {"bucket|set", -4, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_set,
-        "bucket (TOGETHER|SPREAD|AUTO|[MAXKEYS count] [MAXBYTES size] [EVICTION policy])", "1.0.0",
-        "O(N) with the ranges", "Set the quota or the layout of a bucket",
+        "bucket (TOGETHER|SPREAD|AUTO|" QUOTA_OPTIONS ")", "1.0.0",
+        "O(N) for N ranges", "Set the quota or the layout of a bucket",
         .categories = "@admin @slow @dangerous"},
     {"select", 2, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE | COMMAND_SELECTS,
         SPECS(BUCKET_AT(1)), run_select, "bucket", "1.0.0", "O(1)",

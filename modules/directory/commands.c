@@ -251,7 +251,7 @@ const struct command commands_own[] = {
         .categories = "@keyspace @read @fast"},
     {"own.info", 2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
         SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, METADATA)), run_info, "key", "1.0.0",
-        "O(N) with the nodes that use it", "Get the owner and the state of the lease on a key",
+        "O(N) for N nodes that use the key", "Get the owner and the state of the lease on a key",
         .categories = "@keyspace @read @slow"},
     {"own.release", -2, COMMAND_FAST | COMMAND_FOLLOWS | COMMAND_NO_MULTI,
         SPECS(ARGUMENTS(UNROUTED_KEY, 1, 1, WRITE)), run_epoch, "key [epoch]", "1.0.0", "O(1)",

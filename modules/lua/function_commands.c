@@ -320,11 +320,11 @@ static void run_stats(struct call *call)
     reply_integer_field(call, "functions_count", functions);
 }
 
-#define ALL "O(N) with the size of all libraries"
+#define ALL "O(size of all libraries)"
 
 const struct command commands_function[] = {
     {"function", -2, 0, NO_KEYS, NULL, "", "7.0.0", "Depends on subcommand",
-        "A container for commands about functions"},
+        "Commands for functions"},
     {"function|delete", 3, COMMAND_WRITE | COMMAND_NAMES | COMMAND_REMOVES | COMMAND_CATALOG,
         NO_KEYS, run_delete, "library", "7.0.0", ALL, "Delete a library and its functions",
         .categories = "@write @slow @scripting", .hooks = &eval_hooks},
@@ -335,7 +335,7 @@ const struct command commands_function[] = {
         NO_KEYS, run_flush, "[ASYNC|SYNC]", "7.0.0", ALL, "Delete all libraries and functions",
         .kind = KIND_FUNCTION_FLUSH, .categories = "@write @slow @scripting", .hooks = &eval_hooks},
     {"function|help", 2, COMMAND_LOADING, NO_KEYS, reply_help, "", "7.0.0", "O(1)",
-        "Return helpful text about the different subcommands", .categories = "@slow @scripting"},
+        "Show helpful text about the different subcommands", .categories = "@slow @scripting"},
     {"function|kill", 2, 0, NO_KEYS, script_run_kill, "", "7.0.0", "O(1)",
         "End the running function, and undo its writes", .allow_busy = true,
         .categories = "@slow @scripting"},

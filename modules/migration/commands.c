@@ -121,7 +121,7 @@ const struct command commands_migration[] = {
     {"migration|count", 3, AT_RECORD | COMMAND_READ | COMMAND_COUNTS, NO_KEYS, run_count, "bucket",
         "1.0.0", "O(1)", "Count the keys of a locked bucket", FOR_ADMINS, .hooks = &hooks},
     {"migration|gather", 3, COMMAND_ADMIN | COMMAND_NO_MULTI, NO_KEYS, run_gather, "bucket",
-        "1.0.0", "O(N) with the ranges", "Gather a bucket into the range in which it can be locked",
+        "1.0.0", "O(N) for N ranges", "Gather a bucket into the range in which it can be locked",
         FOR_ADMINS, .hooks = &hooks},
     {"migration|get", 2, AT_RECORD | COMMAND_READ, NO_KEYS, run_get, "", "1.0.0", "O(1)",
         "Get the record of the migration, and the current request", FOR_ADMINS, .hooks = &hooks},

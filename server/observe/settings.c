@@ -13,6 +13,7 @@
 #include "exec/dispatch/transaction.h"
 #include "modules/pubsub/messages.h"
 #include "server/core/tls.h"
+#include "server/observe/shared.h"
 #include "server/observe/slowlog.h"
 #include "types/collection/collection.h"
 
@@ -46,7 +47,7 @@ static void update_scrub(struct server *server)
 /* What may change while the node runs. Not what other members rely on (leases, forget-after, routing), what moves data
  * and would move it back at the next start (zone, weight, replicas), what log and store were opened with, or what
  * guards the process and its addresses. */
-static bool is_live(const struct setting *setting)
+static bool is_live(const struct option_spec *spec)
 {
     static const char names[] =
         "allowed-hosts|busy-reply-threshold|client-memory|connections|deadline-ms|follow-clients|"
@@ -54,7 +55,20 @@ static bool is_live(const struct setting *setting)
         "idle-timeout|jobs-timeout|log-format|log-level|output-limit|redis-cluster|"
         "replace-after|script-memory|script-timeout|scrub|sentinel-names|"
         "slowlog-len|slowlog-us";
-    return option_word(names, setting->spec->name) >= 0;
+    return option_word(names, spec->name) >= 0;
+}
+
+static bool is_fixed(const struct option_spec *spec)
+{
+    return option_word("name|ranges|initial-layout", spec->name) >= 0;
+}
+
+const char *setting_changes(const struct option_spec *spec)
+{
+    /* CONFIG SET has its own code for these two. */
+    if (option_word("notify-keyspace-events|requirepass", spec->name) >= 0) return "cluster";
+    if (is_live(spec)) return shared_has_setting(spec->name) ? "cluster" : "node";
+    return is_fixed(spec) ? "never" : "restart";
 }
 
 void settings_limit_sizes(struct server *server)
@@ -207,13 +221,13 @@ const char *setting_refusal(
     struct option_value parsed;
     bool valid = parse(spec, value, &parsed);
     uint32_t most = server->config.settings->connections_most;
-    if (!is_live(setting)) {
+    if (!is_live(spec)) {
         if (valid && is_in_force(server, setting, &parsed)) return NULL;
         if (strcmp(spec->name, "databases") == 0)
             return "can't set immutable config"; /* as Redis */
         if (strcmp(spec->name, "replicas") == 0)
             return "can't set immutable config; run `duramen member replicas N`";
-        if (option_word("name|ranges|initial-layout", spec->name) >= 0)
+        if (is_fixed(spec))
             return "can't set immutable config: it was fixed at the node's first start";
         snprintf(room, SETTING_ROOM, "can't set immutable config; restart the node with --%s %s",
             spec->name, spec->argument);
@@ -234,7 +248,7 @@ void setting_change(struct server *server, struct setting *setting, struct bytes
 {
     const char *name = setting->spec->name;
     struct option_value parsed;
-    if (!is_live(setting)) return;
+    if (!is_live(setting->spec)) return;
     bool valid = parse(setting->spec, value, &parsed);
     ASSERT(valid);
     setting->asked = NULL;

@@ -40,6 +40,8 @@ void settings_limit_sizes(struct server *server);
 /* Sets the limit of connections, which is not above connections_most, and how many of the rest are spare. */
 void settings_limit_connections(struct server *server, uint32_t wanted);
 
+/* Returns how the setting can change: by CONFIG SET on one "node" or the whole "cluster", by a "restart", or "never". */
+const char *setting_changes(const struct option_spec *spec);
 /* Returns the value as a flag would take it, in its smallest unit; "" for none. NULL: it is not shown. */
 const char *setting_text(
     const struct server *server, const struct setting *setting, char room[SETTING_ROOM]);

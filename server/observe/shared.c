@@ -52,6 +52,14 @@ static const struct {
 };
 static_assert(sizeof settings == SHARED_SETTINGS * sizeof *settings, "each has a version");
 
+bool shared_has_setting(const char *name)
+{
+    for (size_t i = 0; i < SHARED_SETTINGS; i++) {
+        if (strcmp(settings[i].name, name) == 0) return true;
+    }
+    return false;
+}
+
 static bool has_others(const struct server *server)
 {
     return !node_alone(server->node) && node_level(server->node) >= LEVEL_ONE_REDIS;

@@ -7,6 +7,8 @@
 /* What the members tell each other so that each describes the same Redis: the settings that act where a command runs,
  * the counts of expiry and eviction, and pauses of expiry. Nothing is stored. All need LEVEL_ONE_REDIS. */
 
+/* Returns whether CONFIG SET changes the setting of that name on all members. */
+bool shared_has_setting(const char *name);
 /* CONFIG SET has written this field of the server. Returns whether its setting applies to all members, which are then
  * told. */
 bool shared_note_setting(struct server *server, const void *field);

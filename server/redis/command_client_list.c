@@ -317,18 +317,16 @@ static void run_client_kill(struct call *call)
     }
 }
 
-#define FILTERS                                                                                    \
-    "[ID id...] [TYPE type] [USER user] [ADDR address] [LADDR address] [IP ip] [DB bucket] "       \
-    "[NAME name] [LIB-NAME name] [LIB-VER version] [FLAGS flags] [CAPA capa] [MAXAGE seconds] "    \
-    "[IDLE seconds] [SKIPME (YES|NO)] [not-filter value]..."
+#define FIELD_FILTERS(prefix) "[" prefix "ID client-id...] [" prefix "TYPE (NORMAL|PUBSUB|MASTER|PRIMARY|REPLICA|SLAVE)] [" prefix "USER user] [" prefix "ADDR address] [" prefix "LADDR address] [" prefix "IP ip] [" prefix "DB bucket] [" prefix "NAME name] [" prefix "LIB-NAME library] [" prefix "LIB-VER version] [" prefix "FLAGS flags] [" prefix "CAPA capabilities]"
+#define FILTERS FIELD_FILTERS("") " [MAXAGE seconds] [IDLE seconds] [SKIPME (YES|NO)] " FIELD_FILTERS("NOT-")
 
 const struct command commands_client_list[] = {
     {"client|info", 2, COMMAND_LOADING, NO_KEYS, run_client_info, "", "6.2.0", "O(1)",
-        "Returns information about the current client connection."},
+        "Describe this connection"},
     {"client|kill", -3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_kill,
         "address|" FILTERS, "2.4.0", "O(N) where N is the number of client connections",
-        "Kill the connection of a client"},
+        "Close connections of this node"},
     {"client|list", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_list, FILTERS, "2.4.0",
-        "O(N) where N is the number of client connections", "Get the list of client connections"},
+        "O(N) where N is the number of client connections", "List the connections of this node"},
     {.name = NULL},
 };

@@ -1,12 +1,12 @@
 #include "server/redis/command.h"
 
-#include <ctype.h>
 #include <stdio.h>
 
 #include "base/check.h"
 #include "base/text.h"
 #include "cluster/node/membership/membership.h"
 #include "resp/glob.h"
+#include "server/redis/command_arguments.h"
 
 /* COMMAND: the table describes itself. Clients read it to find the keys among a command's arguments, redis-cli
  * for its hints. The replies have no history; every
@@ -297,101 +297,16 @@ static void reply_info(struct call *call, const struct command *command)
     if (command->subcommands > 0) each_below(call, command, reply_info);
 }
 
-/* ---- the arguments of COMMAND DOCS, from the syntax of a row ---- */
-
-/* Takes the text up to the first `separator` that is outside of brackets and parentheses. */
-static struct bytes take_part(struct bytes *syntax, char separator)
-{
-    size_t size = 0;
-    for (int depth = 0; size < syntax->size && (depth > 0 || syntax->at[size] != separator);
-         size++) {
-        depth += syntax->at[size] == '[' || syntax->at[size] == '(';
-        depth -= syntax->at[size] == ']' || syntax->at[size] == ')';
-    }
-    struct bytes part = bytes_of(syntax->at, size);
-    *syntax = bytes_skip(*syntax, size + (size < syntax->size));
-    return part;
-}
-
-static uint32_t count_parts(struct bytes syntax, char separator)
-{
-    uint32_t count = 0;
-    for (; syntax.size > 0; count++)
-        take_part(&syntax, separator);
-    return count;
-}
-
-struct argument_docs {
-    struct call *call;
-    uint32_t specs; /* of the command */
-    uint32_t keys; /* so far */
-};
-
-static void reply_arguments(struct argument_docs *docs, struct bytes syntax, char separator);
-
-/* Returns the type of an argument that is a single word. */
-static const char *type_of_word(const struct argument_docs *docs, struct bytes word)
-{
-    if (!islower(word.at[0])) return "pure-token";
-    bool is_key = bytes_is_word(word, "key") || bytes_is_word(word, "source") ||
-        bytes_is_word(word, "target");
-    return is_key && docs->specs > 0 ? "key" : "string";
-}
-
-static void reply_argument(struct argument_docs *docs, struct bytes syntax)
-{
-    struct call *call = docs->call;
-    const char *flags[2];
-    uint32_t flag_count = 0;
-    if (count_parts(syntax, '|') == 1 && count_parts(syntax, ' ') == 1) {
-        bool multiple = syntax.at[syntax.size - 1] == '.';
-        if (multiple) syntax.size -= strlen("...");
-        if (syntax.at[0] == '[') flags[flag_count++] = "optional";
-        if (multiple) flags[flag_count++] = "multiple";
-        if (syntax.at[0] == '[' || syntax.at[0] == '(')
-            syntax = bytes_of(syntax.at + 1, syntax.size - 2);
-    }
-    const char *type = count_parts(syntax, '|') > 1 ? "oneof"
-        : count_parts(syntax, ' ') > 1              ? "block"
-                                                    : type_of_word(docs, syntax);
-    answer_map(&call->answer, 2U + (strcmp(type, "string") != 0) + (flag_count > 0));
-    reply_bytes_field(call, "name", syntax);
-    reply_text_field(call, "type", type);
-    if (flag_count > 0) {
-        answer_text(&call->answer, "flags");
-        reply_words(call, flags, flag_count);
-    }
-    if (strcmp(type, "key") == 0) {
-        reply_integer_field(call, "key_spec_index", docs->keys);
-        docs->keys += docs->keys + 1 < docs->specs;
-    } else if (strcmp(type, "pure-token") == 0) {
-        reply_bytes_field(call, "token", syntax);
-    } else if (strcmp(type, "string") != 0) {
-        reply_arguments(docs, syntax, strcmp(type, "oneof") == 0 ? '|' : ' ');
-    }
-}
-
-/* Writes the field `arguments`, with an element for each part of the syntax. */
-static void reply_arguments(struct argument_docs *docs, struct bytes syntax, char separator)
-{
-    answer_text(&docs->call->answer, "arguments");
-    answer_array(&docs->call->answer, count_parts(syntax, separator));
-    while (syntax.size > 0)
-        reply_argument(docs, take_part(&syntax, separator));
-}
-
 static void reply_docs(struct call *call, const struct command *command)
 {
-    struct bytes syntax = bytes_of_text(command->syntax);
-    struct argument_docs docs = {.call = call, .specs = count_specs(command)};
+    bool has_arguments = command->syntax[0] != '\0';
     answer_text(&call->answer, command->name);
-    answer_map(&call->answer, 4U + (syntax.size > 0) + (command->subcommands > 0));
+    answer_map(&call->answer, 4U + has_arguments + (command->subcommands > 0));
     reply_text_field(call, "summary", command->summary);
     reply_text_field(call, "since", command->since);
     reply_text_field(call, "group", command->group);
     reply_text_field(call, "complexity", command->complexity);
-    /* a choice at the top level is a single argument */
-    if (syntax.size > 0) reply_arguments(&docs, syntax, count_parts(syntax, '|') > 1 ? '\0' : ' ');
+    if (has_arguments) reply_command_arguments(call, command->syntax, count_specs(command));
     if (command->subcommands > 0) {
         reply_map_field(call, "subcommands", command->subcommands);
         each_below(call, command, reply_docs);
@@ -528,28 +443,28 @@ static void run_command_getkeys(struct call *call)
 
 const struct command commands_describe[] = {
     {"command", -1, COMMAND_LOADING, NO_KEYS, run_command_all, "", "2.8.13",
-        "O(N) where N is the total number of commands", "Get array of command details",
+        "O(N) where N is the total number of commands", "Describe all commands",
         .categories = "@slow @connection"},
     {"command|count", 2, COMMAND_LOADING | COMMAND_IN_SCRIPT, NO_KEYS, run_command_count, "",
-        "2.8.13", "O(1)", "Get total number of commands", .categories = "@slow @connection"},
+        "2.8.13", "O(1)", "Count the commands", .categories = "@slow @connection"},
     {"command|docs", -2, COMMAND_LOADING, NO_KEYS, run_command_docs, "[command]...", "7.0.0",
         "O(N) where N is the number of commands to look up",
-        "Get array of specific command documentation", .categories = "@slow @connection"},
+        "Get the summaries and arguments of commands", .categories = "@slow @connection"},
     {"command|getkeys", -4, COMMAND_LOADING | COMMAND_MANY, NO_KEYS, run_command_getkeys,
         "command [argument]...", "2.8.13", "O(N) where N is the number of arguments to the command",
-        "Extract keys given a full command", .categories = "@slow @connection"},
+        "Find the keys in a command line", .categories = "@slow @connection"},
     {"command|getkeysandflags", -4, COMMAND_LOADING | COMMAND_MANY, NO_KEYS, run_command_getkeys,
         "command [argument]...", "7.0.0", "O(N) where N is the number of arguments to the command",
-        "Extract keys and access flags given a full command", .categories = "@slow @connection",
+        "Find the keys in a command line, and how each is accessed", .categories = "@slow @connection",
         .variant = true},
     {HELP_ROW("command|help", "5.0.0"), .categories = "@slow @connection"},
     {"command|info", -2, COMMAND_LOADING, NO_KEYS, run_command_info, "[command]...", "2.8.13",
         "O(N) where N is the number of commands to look up",
-        "Get array of specific command details, or all when no argument is given.",
+        "Get the flags, categories and key positions of commands",
         .categories = "@slow @connection"},
     {"command|list", -2, COMMAND_LOADING, NO_KEYS, run_command_list,
-        "[FILTERBY (ACLCAT category|PATTERN pattern)]", "7.0.0",
-        "O(N) where N is the total number of commands", "Get an array of command names",
+        "[FILTERBY (MODULE module|ACLCAT category|PATTERN pattern)]", "7.0.0",
+        "O(N) where N is the total number of commands", "List the names of commands",
         .categories = "@slow @connection"},
     {.name = NULL},
 };

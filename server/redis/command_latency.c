@@ -201,7 +201,7 @@ static void run_histogram(struct call *call)
 }
 
 const struct command commands_latency[] = {
-    {CONTAINER_ROW("latency", "2.8.13", "A container for latency diagnostics commands")},
+    {CONTAINER_ROW("latency", "2.8.13", "Commands that report slow events")},
     {"latency|doctor", 2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_doctor, "", "2.8.13",
         "O(1)", "Return a human readable latency analysis report"},
     {"latency|graph", 3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_graph, "event", "2.8.13",

@@ -104,15 +104,15 @@ static void run_memory_malloc_stats(struct call *call)
 }
 
 const struct command commands_memory[] = {
-    {CONTAINER_ROW("memory", "4.0.0", "A container for memory diagnostics commands")},
+    {CONTAINER_ROW("memory", "4.0.0", "Commands that report the use of memory")},
     {"memory|help", 2, 0, NO_KEYS, reply_help, "", "4.0.0", "O(1)",
         "Show helpful text about the different subcommands"},
     {"memory|usage", -3, COMMAND_READ, SPECS(KEY_AT(2, METADATA)), run_memory_usage,
         "key [SAMPLES count]", "4.0.0", "O(1)", "Estimate the memory usage of a key"},
     {"memory|doctor", 2, 0, NO_KEYS, run_memory_doctor, "", "4.0.0", "O(1)",
-        "Outputs memory problems report"},
+        "Report problems with memory"},
     {"memory|malloc-stats", 2, 0, NO_KEYS, run_memory_malloc_stats, "", "4.0.0", "O(1)",
-        "Show allocator internal stats"},
+        "Get the allocator's statistics"},
     {"memory|purge", 2, 0, NO_KEYS, run_memory_purge, "", "4.0.0",
         "Depends on how much memory is free", "Ask the allocator to release memory"},
     {"memory|stats", 2, COMMAND_COUNTS | COMMAND_FOLLOWS, NO_KEYS, run_memory_stats, "", "4.0.0",

@@ -353,7 +353,7 @@ void sentinel_reply_role(struct call *call)
 #define NOT_HERE "Refused: the cluster is its own configuration"
 
 const struct command commands_sentinel[] = {
-    {CONTAINER_ROW("sentinel", "2.8.4", "A container for Sentinel commands")},
+    {CONTAINER_ROW("sentinel", "2.8.4", "Commands for clients of Sentinel")},
     ROW("ckquorum", 3, QUORUM, "name", "2.8.4", "Check that a majority of the nodes is reached"),
     ROW("failover", 3, FAILOVER, "name", "2.8.4", "Make another node the master"),
     ROW("flushconfig", 2, FLUSH, "", "2.8.4", "Do nothing: the master is stored already"),
@@ -375,7 +375,7 @@ const struct command commands_sentinel[] = {
     ROW("reset", 3, RESET, "pattern", "2.8.4",
         "Count the names that match: there is nothing to reset"),
     ROW("sentinels", 3, SENTINELS, "name", "2.8.4", "List the other nodes as Sentinels"),
-    ROW("set", -5, CHANGE, "name option value...", "2.8.4", NOT_HERE),
+    ROW("set", -5, CHANGE, "name (option value)...", "2.8.4", NOT_HERE),
     ROW("slaves", 3, REPLICAS, "name", "2.8.0", "List the other nodes as replicas"),
     {.name = NULL},
 };

@@ -257,15 +257,15 @@ static void run_trackinginfo(struct call *call)
 
 const struct command commands_tracking[] = {
     {"client|caching", 3, COMMAND_LOADING | COMMAND_SETS_STATE, NO_KEYS, run_caching, "YES|NO",
-        "6.0.0", "O(1)", "Instruct the server about tracking or not keys in the next request",
+        "6.0.0", "O(1)", "Choose whether the keys of the next command are tracked",
         .kind = KIND_CLIENT_CACHING},
     {"client|getredir", 2, COMMAND_LOADING, NO_KEYS, run_getredir, "", "6.0.0", "O(1)",
-        "Get tracking notifications redirection client ID if any"},
+        "Get the id of the connection that receives this one's invalidations"},
     {"client|tracking", -3, COMMAND_LOADING, NO_KEYS, run_tracking,
-        "(ON|OFF) [REDIRECT id] [BCAST] [PREFIX prefix]... [OPTIN|OPTOUT] [NOLOOP]", "6.0.0",
-        "O(1). Some options may introduce additional complexity.",
-        "Enable or disable server assisted client side caching support"},
+        "(ON|OFF) [REDIRECT client-id] [BCAST] [PREFIX prefix]... [OPTIN|OPTOUT] [NOLOOP]", "6.0.0",
+        "O(N) where N is the number of prefixes",
+        "Turn invalidation messages for client-side caching on or off"},
     {"client|trackinginfo", 2, COMMAND_LOADING, NO_KEYS, run_trackinginfo, "", "6.2.0", "O(1)",
-        "Return information about server assisted client side caching for the connection"},
+        "Get the tracking settings of this connection"},
     {.name = NULL},
 };

@@ -295,17 +295,6 @@ def test_contradicting_passwords():
     refused(2, "config", "check", "--requirepass", "x", "--password-file", "y", says="remove one of them")
 
 
-def test_the_manual_has_every_setting():
-    path = os.path.join(lib.SOURCE, "docs", "man", "duramen.1.scd")
-    with open(path, encoding="utf-8") as file:
-        text = file.read()
-    found = re.search(r"^; settings: begin\n\n(.*)^; settings: end$", text, re.M | re.S)
-    check(found, "the manual has its list of settings")
-    listed = run("config", "list")
-    check(listed.code == 0 and listed.out == found.group(1), "the list in docs/man/duramen.1.scd is old: put the "
-          "output of `duramen config list` between its marks")
-
-
 # serving
 
 def test_ready_line_and_sigterm():

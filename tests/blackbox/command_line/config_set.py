@@ -31,9 +31,8 @@ def thread_names(node):
 
 
 def documented():
-    with open(os.path.join(SOURCE, "docs", "operations", "setup.md"), encoding="utf-8") as file:
-        section = file.read().split("### Change a setting while the node runs")[1].split("\n#")[0]
-    return set(re.findall(r"^\| `([a-z-]+)` ", section, re.M))
+    with open(os.path.join(SOURCE, "docs", "reference", "settings.md"), encoding="utf-8") as file:
+        return {entry.split()[0] for entry in file.read().split("\n### ") if "**Changed by:** CONFIG SET" in entry}
 
 
 def test_each_setting_changes_or_names_its_flag():

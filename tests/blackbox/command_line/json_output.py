@@ -42,6 +42,8 @@ def join_two(world):
 # what it reads. A function changes the world.
 CASES = [
     ("version", '"version":"'),
+    ("help", '"syntax":"key"'),
+    ("help get", '"name":"raw"'),
     ("completion bash", "complete -o default"),
     ("completion zsh", "#compdef"),
     ("completion fish", "complete -c duramen"),
@@ -174,7 +176,7 @@ def test_every_command_and_action_has_a_case_and_a_schema():
             check(any(case.startswith(command + " " + action) for case in cases), "CASES lacks", command, action)
         for anything in ({}, {"error": 1}) if command != "cli" else ():
             check(not schema_of(command).is_valid(anything), "the schema takes anything", command)
-    check(sorted(os.listdir(SCHEMAS)) == sorted(name + ".json" for name in ["error"] + [name for name, _ in commands]),
+    check(sorted(os.listdir(SCHEMAS)) == sorted(name + ".json" for name in ["error", "help"] + [name for name, _ in commands]),
           "each command has one schema", os.listdir(SCHEMAS))
 
 
