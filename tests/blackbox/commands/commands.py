@@ -455,28 +455,6 @@ def test_every_reply_of_command_is_well_formed_in_both_versions():
         check(client.cmd("PING") == "PONG")
 
 
-def test_command_docs_has_the_arguments():
-    def shown(argument):
-        parts = [shown(part) for part in argument.get(b"arguments", ())]
-        kind, flags = argument[b"type"], argument.get(b"flags", ())
-        check(bool(parts) == (kind in (b"oneof", b"block")) and (b"token" in argument) == (kind == b"pure-token"), argument)
-        text = "(%s)" % ("|" if kind == b"oneof" else " ").join(parts) if parts else argument[b"name"].decode()
-        check(parts or not set(text) & set("[]()|. "), argument)
-        text += "#%d" % argument[b"key_spec_index"] if kind == b"key" else ""
-        return text + "?" * ("optional" in flags) + "+" * ("multiple" in flags)
-
-    with Node(args=NODE) as node:
-        client = node.client()
-        client.must("HELLO", 3)
-        docs = client.must("COMMAND", "DOCS")
-        docs.update({name: doc for top in docs.values() for name, doc in top.get(b"subcommands", {}).items()})
-        syntax = {name.decode(): " ".join(map(shown, doc.get(b"arguments", ()))) for name, doc in docs.items()}
-        for name, expected in (("dbsize", ""), ("client|reply", "(ON|OFF|SKIP)"), ("bitop", "(AND|OR|XOR|NOT) target#0 key#1+"),
-                               ("mset", "key#0 value (key#0 value)?+"), ("bitcount", "key#0 (first last (BYTE|BIT)?)?"),
-                               ("getex", "key#0 ((EX seconds)|(PX ms)|(EXAT time)|(PXAT time-ms)|PERSIST)?")):
-            check(syntax[name] == expected, name, syntax[name])
-
-
 def test_debug_sleep_needs_the_setting():
     with Node(args=NODE) as node:
         check(str(node.client().cmd("DEBUG", "SLEEP", "0")).startswith("ERR DEBUG command not allowed"))

@@ -1,0 +1,177 @@
+#!/usr/bin/env python3
+"""COMMAND DOCS is true: the calls that its arguments describe are accepted, and a parser knows no option that they lack."""
+
+import os
+import re
+import sys
+from pathlib import Path
+from typing import Any, Iterator
+
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from lib import SOURCE, Client, Node, RespError, check, labels, main  # noqa: E402
+from redis_peers import PEERS, Peer  # noqa: E402
+
+Doc = dict[bytes, Any]
+
+NODE = ["--ranges", 1, "--enable-debug-command"]
+# These end the connection, or change how it replies.
+NOT_CALLED = r"p?s?(un)?subscribe|monitor|sync|quit|reset|multi|hello|client\|(reply|kill)|duramen\.watch"
+VALUES = {"timeout": "0.001", "duration": "0", "error-rate": "0.1", "id": "1-1", "path": "$", "first-id": "-", "last-id": "1-1",
+          "deleted-id": "0-1", "bucket": "0", "type": "u8", "index-name": "i", "query": "*", "property": "@f", "field": "f", "member": "f",
+          "expression": "1", "language": "english", "user": "default", "flags": "N", "capabilities": "r", "alias": "a", "group": "g"}
+# Creates the key `k` that the commands of a group need.
+FIXTURES = {
+    "string": ["SET k 1"], "bitmap": ["SET k 1"], "generic": ["RPUSH k 1"], "hash": ["HSET k f 1"], "list": ["RPUSH k 1 1 1"],
+    "set": ["SADD k f"], "sorted-set": ["ZADD k 1 f"], "geo": ["GEOADD k 1 1 f"], "hyperloglog": ["PFADD k f"], "bloom": ["BF.ADD k f"],
+    "json": ["JSON.SET k $ [1]"], "stream": ["XADD k 1-0 f 1", "XGROUP CREATE k g 0"], "search": ["FT.CREATE i SCHEMA f NUMERIC SORTABLE"]}
+MALFORMED = re.compile(r"syntax|wrong number|unknown (argument|sub|option)|unrecognized|unsupported|expected an argument|bad arguments", re.I)
+# A parser may know a word only to refuse it.
+REFUSED = re.compile(r"not supported|not compatible|can only be used|only supported")
+NONSENSE = "zzzz"
+
+
+def all_docs(client: Client) -> dict[str, Doc]:
+    client.must("HELLO", 3)
+    docs = client.must("COMMAND", "DOCS")
+    docs |= {name: doc for top in docs.values() for name, doc in top.get(b"subcommands", {}).items()}
+    return {name.decode().lower(): doc for name, doc in docs.items()}
+
+
+def each_argument(doc: Doc) -> Iterator[Doc]:
+    for argument in doc.get(b"arguments", ()):
+        yield argument
+        yield from each_argument(argument)
+
+
+def tokens(doc: Doc) -> set[str]:
+    return {argument[b"token"].decode().lower() for argument in each_argument(doc) if b"token" in argument}
+
+
+def shown(argument: Doc) -> str:
+    kind, flags = argument[b"type"].decode(), argument.get(b"flags", ())
+    parts = ("|" if kind == "oneof" else " ").join(map(shown, argument.get(b"arguments", ())))
+    token = argument.get(b"token", b"").decode()
+    text = "" if kind == "pure-token" else argument[b"name"].decode() + (f"({parts})" if parts else ":" + kind)
+    marks = "".join(mark for flag, mark in (("optional", "?"), ("multiple", "+"), ("multiple_token", "*")) if flag in flags)
+    return "=".join(filter(None, (token, text))) + str(argument.get(b"key_spec_index", "")) + marks
+
+
+def test_arguments_have_the_form_of_redis() -> None:
+    with Node(args=NODE) as node:
+        docs = all_docs(node.client())
+    for name, expected in (
+            ("dbsize", ""), ("client|reply", "on-off-skip(ON|OFF|SKIP)"), ("mset", "key-value(key:key0 value:string)+"),
+            ("pfmerge", "target:key0 key:key1?+"), ("own.check", "key:string epoch:integer"), ("blpop", "key:key0+ timeout:double"),
+            ("hpersist", "key:key0 FIELDS=count:integer field:string+"),
+            ("getex", "key:key0 ex-px-exat(EX=seconds:integer|PX=ms:integer|EXAT=time:unix-time|PXAT=time-ms:unix-time|PERSIST)?"),
+            ("sort_ro", "key:key0 BY=pattern:pattern? LIMIT=limit(offset:integer count:integer)? GET=get-pattern:pattern?+* "
+                        "asc-desc(ASC|DESC)? ALPHA?"),
+            ("zunion", "key-count:integer key:key0+ WEIGHTS=weight:double?+ AGGREGATE=aggregate(SUM|MIN|MAX|COUNT)? WITHSCORES?")):
+        check(" ".join(map(shown, docs[name].get(b"arguments", ()))) == expected, name, list(map(shown, docs[name].get(b"arguments", ()))))
+    for name, doc in docs.items():
+        for parent in doc, *each_argument(doc):
+            names = [argument[b"name"].decode() for argument in parent.get(b"arguments", ())]
+            check(len(set(names)) == len(names) and all(re.fullmatch(r"[a-z][a-z0-9-]*", each) for each in names), name, names)
+            check(parent is doc or (len(names) > 1) == (parent[b"type"] in (b"oneof", b"block")), name, parent)
+            check(re.fullmatch(rb"[A-Z0-9_.*$=~-]+", parent.get(b"token", b"X")), name, parent)
+
+
+def sequences(arguments: list[Doc]) -> list[list[str]]:
+    """The shortest call comes first. Each further one has one more option, or another alternative."""
+    forms = [forms_of(argument) for argument in arguments]
+    least = [[] if "optional" in argument.get(b"flags", ()) else own[0] for argument, own in zip(arguments, forms)]
+    calls = [least] + [least[:i] + [form] + least[i + 1:] for i, own in enumerate(forms) for form in own if form != least[i]]
+    return [sum(call, []) for call in calls]
+
+
+def forms_of(argument: Doc) -> list[list[str]]:
+    kind, below = argument[b"type"], argument.get(b"arguments", [])
+    if kind == b"oneof":
+        forms = [form for each in below for form in forms_of(each)]
+    elif kind == b"block":
+        forms = sequences(below)
+    else:
+        forms = [[] if kind == b"pure-token" else ["k" if kind == b"key" else VALUES.get(argument[b"display_text"].decode(), "1")]]
+    return [[argument[b"token"].decode()] + form for form in forms] if b"token" in argument else forms
+
+
+def with_counts(call: list[str]) -> list[str]:
+    """Corrects what the arguments cannot express: counts of arguments, and options that need others."""
+    line = " ".join(call)
+    line = re.sub(r"(FLAT|HNSW) 1 (.*)", lambda found: f"HNSW {len(found[2].split())} {found[2]}", line)
+    line = re.sub(r"(RETURN|LOAD|SORTBY|PARAMS|STOPWORDS|GROUPBY) 1\b((?:(?! REDUCE| MAX| SCHEMA).)*)",
+                  lambda found: f"{found[1]} {len(found[2].split())}{found[2]}", line)
+    line = re.sub(r"(REDUCE (?:COUNT|FIRST_VALUE)) 1 (BY .*)", lambda found: f"REDUCE FIRST_VALUE {len(found[2].split()) + 1} @f {found[2]}", line)
+    for old, new in ((r"REDUCE COUNT 1( @?1)?", "REDUCE COUNT 0"), (r"(QUANTILE|RANDOM_SAMPLE) 1", r"\1 2 @f 1"), (r"(REDUCE \w+ 1)$", r"\1 @f"),
+                     (r"BYPOLYGON 1 1 1", "BYPOLYGON 3 1 1 2 2 3 1"), (r"(MAXLEN|MINID) 1 LIMIT", r"\1 ~ 1 LIMIT"),
+                     (r"^(zrange(store)? .*) LIMIT", r"\1 BYSCORE LIMIT")):
+        line = re.sub(old, new, line)
+    return line.split()
+
+
+def calls_of(docs: dict[str, Doc]) -> Iterator[tuple[str, list[list[str]]]]:
+    for name, doc in sorted(docs.items()):
+        if not re.fullmatch(NOT_CALLED, name) and b"subcommands" not in doc:
+            yield name, [with_counts(name.split("|") + call) for call in sequences(doc.get(b"arguments", []))]
+
+
+def replies_to(client: Client, doc: Doc, calls: list[list[str]]) -> list[Any]:
+    fixture = [line.split() for line in ["CLIENT UNPAUSE", "FLUSHALL", *FIXTURES.get(doc[b"group"].decode(), [])]]
+    return client.pipeline(fixture + calls)[len(fixture):]
+
+
+def test_every_documented_option_is_accepted() -> None:
+    with Node(args=NODE) as node:
+        client = node.client()
+        docs = all_docs(client)
+        results = [(call, reply) for name, calls in calls_of(docs) for call, reply in zip(calls, replies_to(client, docs[name], calls))]
+    refused = [f"{' '.join(call)}: {reply}" for call, reply in results if isinstance(reply, RespError) and MALFORMED.search(str(reply))]
+    check(len(results) > 1000 and not refused, "\n".join(refused))
+
+
+def vocabularies() -> dict[str, set[str]]:
+    """For each command, the words in the strings of its file and of the files whose headers that includes from its folder."""
+    def words_of(path: Path) -> set[str]:
+        text = re.sub(r"(answer|reply|search_refuse|log|\w+_field)\w*\([^;]*;", "", path.read_text())
+        return {word.lower() for word in re.findall(r'"([A-Za-z][\w.-]*)"', text.partition("\nconst struct command commands_")[0])}
+
+    found = {}
+    for path in (path for folder in ("commands", "modules", "server/redis", "exec") for path in Path(SOURCE, folder).rglob("*.c")):
+        rows = path.read_text().partition("\nconst struct command commands_")[2]
+        included = [Path(SOURCE, name + ".c") for name in re.findall(r'#include "(commands/.*|modules/.*)\.h"', path.read_text())]
+        if path.parent.name == "search":
+            included = [each for each in path.parent.rglob("*.c") if "arguments_accept" in each.read_text()]
+        elif path.parent.name == "buckets":
+            included += [Path(SOURCE, "modules/quota/syntax.c")]
+        words = set().union(*(words_of(each) for each in [path, *included] if each.exists())) if rows else set()
+        found |= {name: words for name in re.findall(r'(?:\{|ROW\()"([a-z][^" ]*)",', rows)}
+    return found
+
+
+def unknown_options(client: Client, doc: Doc, calls: list[list[str]], words: set[str]) -> Iterator[str]:
+    """Puts each word behind each call and in the place of each option. A parser knows a word if it replies otherwise than to nonsense."""
+    known = tokens(doc)
+    places = {(tuple(calls[0][:i]), tuple(calls[0][i:])) for i in range(1, len(calls[0]) + 1)}
+    places |= {(tuple(call[:i]), tuple(call[i + 1:])) for call in calls for i, word in enumerate(call) if i and word.lower() in known}
+    patterns = sorted({(before, operands + after) for before, after in places for operands in ((), ("1",))})
+    baseline = replies_to(client, doc, [[*before, NONSENSE, *after] for before, after in patterns])
+    probes = [([*before, word, *after], word, str(usual)) for (before, after), usual in zip(patterns, baseline)
+              if isinstance(usual, RespError) for word in sorted(words - known)]
+    for (call, word, usual), reply in zip(probes, replies_to(client, doc, [call for call, _, _ in probes])):
+        if str(reply).lower() != usual.lower().replace(NONSENSE, word) and not isinstance(reply, RespError):
+            yield f"{' '.join(call)}: {reply}"
+
+
+def test_no_parser_knows_an_option_that_is_not_documented() -> None:
+    words = vocabularies()
+    with Node(args=NODE) as node:
+        client = node.client()
+        docs = all_docs(client)
+        calls = dict(calls_of(docs))
+        found = [line for name in calls if name in words and not name.endswith("|help")
+                 for line in unknown_options(client, docs[name], calls[name], words[name] - set(docs))]
+        check(not found, "\n".join(found))
+
+
+if __name__ == "__main__":
+    main()
