@@ -79,7 +79,8 @@ static json_t *commands_json(void)
 
 int help_print_json(const struct subcommand *only)
 {
-    if (only != NULL) return result_print(json_pack("{s[o]}", "subcommands", subcommand_json(only)));
+    if (only != NULL)
+        return result_print(json_pack("{s[o]}", "subcommands", subcommand_json(only)));
     json_t *subcommands = json_array();
     for (size_t i = 0; cli_commands[i] != NULL; i++) {
         json_array_append_new(subcommands, subcommand_json(cli_commands[i]));

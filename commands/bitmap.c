@@ -527,7 +527,7 @@ const struct command commands_bitmap[] = {
         "Get, set and increment integers among the bits of a string",
         .find_keys = find_bitfield_key},
     {"bitfield_ro", -2, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_bitfield,
-        "key [GET type offset]...", "6.0.0", "O(1) for each integer",
+        "key [GET type offset|OVERFLOW (WRAP|SAT|FAIL)]...", "6.0.0", "O(1) for each integer",
         "Get integers among the bits of a string"},
     {"bitop", -4, COMMAND_WRITE, SPECS(KEY_AT(2, OVERWRITE), KEY_RANGE(3, -1, READ)), run_bitop,
         "(AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE) target key...", "2.6.0", "O(size of all sources)",

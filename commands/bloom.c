@@ -345,7 +345,8 @@ const struct command commands_bloom[] = {
         "key [CAPACITY|SIZE|FILTERS|ITEMS|EXPANSION]", "8.0.0", PER_LAYER,
         "Get the capacity and the size of a Bloom filter"},
     {"bf.insert", -4, COMMAND_WRITE | COMMAND_MANY, ONE_KEY(INSERT), run_insert,
-        "key [CAPACITY capacity] [ERROR error-rate] [EXPANSION expansion] [NOCREATE] [NONSCALING] ITEMS item...",
+        "key [CAPACITY capacity] [ERROR error-rate] [EXPANSION expansion] [NOCREATE] [NONSCALING] "
+        "ITEMS item...",
         "8.0.0", PER_ITEM, "Add items to a Bloom filter, with options for a new one",
         .variant = MANY_ITEMS, .kind = KIND_EDIT},
     {"bf.loadchunk", 4, COMMAND_WRITE, ONE_KEY(WRITE), run_loadchunk, "key cursor data", "8.0.0",

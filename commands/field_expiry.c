@@ -286,7 +286,8 @@ const struct command commands_field_expiry[] = {
         "key FIELDS count field...", "7.4.0", EACH,
         "Get the time to live of fields in milliseconds"},
     {"hsetex", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(INSERT), run_hsetex,
-        "key [NX|XX] [FNX|FXX] [EX seconds|PX ms|EXAT time|PXAT time-ms|KEEPTTL] FIELDS count (field value)...",
+        "key [NX|XX] [FNX|FXX] [EX seconds|PX ms|EXAT time|PXAT time-ms|KEEPTTL] FIELDS count "
+        "(field value)...",
         "8.0.0", EACH, "Set the values of fields and optionally their expiration"},
     {"httl", -5, COMMAND_READ | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ), run_httl,
         "key FIELDS count field...", "7.4.0", EACH, "Get the time to live of fields in seconds",

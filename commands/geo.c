@@ -463,16 +463,19 @@ static void run_search(struct call *call)
 #define WITH_OPTIONS " [WITHCOORD] [WITHDIST] [WITHHASH]"
 #define STORE_OPTIONS " [STORE target|STOREDIST target]"
 #define RADIUS_OPTIONS "radius " UNIT ORDER_OPTIONS WITH_OPTIONS
-#define AREA "((FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius " UNIT "|BYBOX width height " UNIT ")|BYPOLYGON count (longitude latitude)...)" ORDER_OPTIONS
+#define AREA                                                                                       \
+    "((FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius " UNIT                    \
+    "|BYBOX width height " UNIT ")|BYPOLYGON count (longitude latitude)...)" ORDER_OPTIONS
 #define OF_EACH "O(log(N)) for each member"
 #define OF_AREA "O(log(N)+M) where M is the number of places in and near the shape"
 
 const struct command commands_geo[] = {
     {"geoadd", -5, COMMAND_WRITE | COMMAND_MANY, ONE_KEY(WRITE), run_geoadd,
-        "key [NX|XX] [CH] (longitude latitude member)...", "3.2.0",
-        OF_EACH, "Add places to a sorted set", .kind = KIND_EDIT},
-    {"geodist", -4, COMMAND_READ, ONE_KEY(READ), run_geodist, "key member other-member [M|KM|FT|MI]",
-        "3.2.0", "O(log(N))", "Get the distance between two places"},
+        "key [NX|XX] [CH] (longitude latitude member)...", "3.2.0", OF_EACH,
+        "Add places to a sorted set", .kind = KIND_EDIT},
+    {"geodist", -4, COMMAND_READ, ONE_KEY(READ), run_geodist,
+        "key member other-member [M|KM|FT|MI]", "3.2.0", "O(log(N))",
+        "Get the distance between two places"},
     {"geohash", -2, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_geohash, "key [member]...",
         "3.2.0", OF_EACH, "Get places as geohash strings"},
     {"geopos", -2, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_geopos, "key [member]...",
@@ -496,12 +499,11 @@ const struct command commands_geo[] = {
         "key member " RADIUS_OPTIONS, "3.2.10", OF_AREA,
         "Get the places within a distance of a member", .variant = RADIUS_OF_MEMBER},
     {"geosearch", -7, COMMAND_READ | COMMAND_MANY, ONE_KEY(READ), run_search,
-        "key " AREA WITH_OPTIONS,
-        "6.2.0", OF_AREA, "Get the places within a circle, a box or a polygon", .variant = SEARCH},
+        "key " AREA WITH_OPTIONS, "6.2.0", OF_AREA,
+        "Get the places within a circle, a box or a polygon", .variant = SEARCH},
     {"geosearchstore", -8, COMMAND_WRITE | COMMAND_MANY,
         SPECS(KEY_AT(1, OVERWRITE), KEY_AT(2, READ)), run_search,
-        "target source " AREA " [STOREDIST]",
-        "6.2.0", OF_AREA, "Store the places within a circle, a box or a polygon",
-        .variant = SEARCH | SEARCH_STORE},
+        "target source " AREA " [STOREDIST]", "6.2.0", OF_AREA,
+        "Store the places within a circle, a box or a polygon", .variant = SEARCH | SEARCH_STORE},
     {.name = NULL},
 };

@@ -169,7 +169,8 @@ static void run_increx(struct call *call)
 
 const struct command commands_increx[] = {
     {"increx", -2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_increx,
-        "key [BYFLOAT increment|BYINT amount] [SATURATE] [LBOUND lower] [UBOUND upper] [EX seconds|PX ms|EXAT time|PXAT time-ms|PERSIST] [ENX]",
+        "key [BYFLOAT increment|BYINT amount] [SATURATE] [LBOUND lower] [UBOUND upper] [EX "
+        "seconds|PX ms|EXAT time|PXAT time-ms|PERSIST] [ENX]",
         "8.8.0", "O(1)", "Increment the number at a key within bounds, and set its expiration"},
     {.name = NULL},
 };

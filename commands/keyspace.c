@@ -357,7 +357,7 @@ const struct command commands_keyspace[] = {
         "1.0.0", "O(1)", "Return a random key from the keyspace"},
     {"scan", -2, COMMAND_READ | COMMAND_KEYSPACE, SPECS(VISIBLE_KEYS), run_scan,
         "cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0",
-        "O(1) for every call, O(N) for a complete iteration",
-        "Get the next page of keys", .kind = KIND_SCAN},
+        "O(1) for every call, O(N) for a complete iteration", "Get the next page of keys",
+        .kind = KIND_SCAN},
     {.name = NULL},
 };

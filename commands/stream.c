@@ -202,8 +202,8 @@ static void run_xrange(struct call *call)
 const struct command commands_stream[] = {
     {"xlen", 2, COMMAND_READ | COMMAND_FAST, ONE_KEY(METADATA), run_length, "key", "5.0.0", "O(1)",
         "Get the number of entries of a stream", .variant = TYPE_STREAM},
-    {"xrange", -4, COMMAND_READ, ONE_KEY(READ), run_xrange, "key first-id last-id [COUNT count]", "5.0.0",
-        "O(log N + entries returned)", "Get the entries of a stream between two ids"},
+    {"xrange", -4, COMMAND_READ, ONE_KEY(READ), run_xrange, "key first-id last-id [COUNT count]",
+        "5.0.0", "O(log N + entries returned)", "Get the entries of a stream between two ids"},
     {"xrevrange", -4, COMMAND_READ, ONE_KEY(READ), run_xrange, "key last-id first-id [COUNT count]",
         "5.0.0", "O(log N + entries returned)",
         "Get the entries of a stream between two ids, newest first", .variant = WALK_BACK},

@@ -375,9 +375,11 @@ const struct command commands_stream_pending[] = {
         "Acknowledge entries, so that they are no longer pending", .kind = KIND_EDIT},
     {"xautoclaim", -6, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(READ_WRITE), run_xautoclaim,
         "key group consumer idle-ms first-id [COUNT count] [JUSTID]", "6.2.0",
-        "O(log N) for each entry", "Transfer entries that have been pending for long to a consumer"},
+        "O(log N) for each entry",
+        "Transfer entries that have been pending for long to a consumer"},
     {"xclaim", -6, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(READ_WRITE), run_xclaim,
-        "key group consumer idle-ms id... [IDLE ms] [TIME time-ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID last-id]",
+        "key group consumer idle-ms id... [IDLE ms] [TIME time-ms] [RETRYCOUNT count] [FORCE] "
+        "[JUSTID] [LASTID last-id]",
         "5.0.0", "O(log N) for each id", "Transfer pending entries to another consumer"},
     {"xnack", -7, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xnack,
         "key group (SILENT|FAIL|FATAL) IDS count id... [RETRYCOUNT count] [FORCE]", "8.8.0",

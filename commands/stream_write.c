@@ -569,7 +569,8 @@ const struct command commands_stream_write[] = {
         "O(log N) for each id", "Acknowledge entries for a group, and delete them from the stream",
         .variant = ACKNOWLEDGES, .kind = KIND_EDIT},
     {"xadd", -5, COMMAND_WRITE | COMMAND_FAST | COMMAND_MANY, ONE_KEY(WRITE), run_xadd,
-        "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer idempotent-id] [(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) (field value)...",
+        "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer idempotent-id] "
+        "[(MAXLEN|MINID) [=|~] bound [LIMIT count]] (*|id) (field value)...",
         "5.0.0", "O(log N)", "Append an entry to a stream", .kind = KIND_EDIT},
     {"xcfgset", -2, COMMAND_WRITE | COMMAND_FAST, ONE_KEY(WRITE), run_xcfgset,
         "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", "8.6.0", "O(log N)",

@@ -127,7 +127,7 @@ void reply_wrong_subcommand(struct call *call)
 /* Answers a line of HELP: the name in upper case, and the text. */
 static void reply_usage(struct call *call, const char *name, const char *text)
 {
-    char line[1024];
+    char line[512];
     snprintf(line, sizeof line, "%.*s%s%s", (int)strcspn(name, "|"), name, text[0] != 0 ? " " : "",
         text);
     for (size_t i = 0; i < strcspn(name, "|"); i++)

@@ -201,7 +201,7 @@ static void run_once(struct call *call)
 
 const struct command commands_once[] = {
     {"duramen.once", -5, COMMAND_WRITE | COMMAND_NO_MULTI | COMMAND_WRAPS, NO_KEYS, run_once,
-        "client sequence command [argument]...", "1.0.0", "That of the command",
+        "client sequence command argument...", "1.0.0", "That of the command",
         "Run a write command exactly once for a client id and sequence number, however often it is "
         "sent",
         .inner_at = ONCE_WRAPPED},

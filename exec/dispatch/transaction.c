@@ -455,7 +455,6 @@ const struct command commands_transaction[] = {
     {"watch", -2, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
         SPECS(KEY_RANGE(1, -1, METADATA)), run_watch, "key...", "2.2.0",
         "O(N) where N is the number of keys to watch",
-        "Make the next EXEC fail if one of the keys changes",
-        .categories = "@fast @transaction"},
+        "Make the next EXEC fail if one of the keys changes", .categories = "@fast @transaction"},
     {.name = NULL},
 };

@@ -394,13 +394,17 @@ static struct plan receive_select(struct call *call)
     return is_new ? database_find(call, database, &bucket) : plan_of(PLAN_PASS);
 }
 
-#define QUOTA_OPTIONS "[(MAXKEYS|MAX_KEYS) count] [(MAXBYTES|MAX_BYTES|MAXMEMORY) size] [(EVICTION|MAXMEMORY-POLICY) (NOEVICTION|ALLKEYS-LRU|ALLKEYS-LFU|ALLKEYS-RANDOM|VOLATILE-LRU|VOLATILE-LFU|VOLATILE-RANDOM|VOLATILE-TTL)]"
+#define QUOTA_OPTION                                                                               \
+    "(MAXKEYS|MAX_KEYS) count|(MAXBYTES|MAX_BYTES|MAXMEMORY) size|(EVICTION|MAXMEMORY-POLICY) "    \
+    "(NOEVICTION|ALLKEYS-LRU|ALLKEYS-LFU|ALLKEYS-RANDOM|VOLATILE-LRU|VOLATILE-LFU|"                \
+    "VOLATILE-RANDOM|VOLATILE-TTL)"
 
 const struct command commands_bucket[] = {
-    {"bucket", -2, 0, NO_KEYS, NULL, "", "1.0.0", "Depends on subcommand",
-        "Commands for buckets"},
+    {"bucket", -2, 0, NO_KEYS, NULL, "", "1.0.0", "Depends on subcommand", "Commands for buckets"},
     {"bucket|create", -5, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2)), run_create,
-        "bucket MODE (LEADER|DIRECTORY|QUORUM|GOSSIP) [TOGETHER] [REPLICAS count] [PROTOCOL (ARROW|IVY|ARVY)] [POLICY (ARROW|IVY|RANDOM|EDGE-MIN|RATIO|PAIR-MIN|DYNAMIC-STAR)] [TREE (ZONESTAR|STAR|ATTACH3|MST)] " QUOTA_OPTIONS,
+        "bucket MODE (LEADER|DIRECTORY|QUORUM|GOSSIP) [TOGETHER] [REPLICAS count] [PROTOCOL "
+        "(ARROW|IVY|ARVY)] [POLICY (ARROW|IVY|RANDOM|EDGE-MIN|RATIO|PAIR-MIN|DYNAMIC-STAR)] [TREE "
+        "(ZONESTAR|STAR|ATTACH3|MST)] [" QUOTA_OPTION "]...",
         "1.0.0", "O(1)", "Create a bucket with the given mode",
         .categories = "@admin @slow @dangerous"},
     {"bucket|drop", 3, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_drop, "bucket",
@@ -413,9 +417,8 @@ const struct command commands_bucket[] = {
     {"bucket|list", 2, 0, NO_KEYS, run_list, "", "1.0.0", "O(N) for N buckets",
         "List all named buckets"},
     {"bucket|set", -4, COMMAND_NO_MULTI, SPECS(BUCKET_AT(2), ALL_KEYS(WRITE)), run_set,
-        "bucket (TOGETHER|SPREAD|AUTO|" QUOTA_OPTIONS ")", "1.0.0",
-        "O(N) for N ranges", "Set the quota or the layout of a bucket",
-        .categories = "@admin @slow @dangerous"},
+        "bucket (TOGETHER|SPREAD|AUTO|(" QUOTA_OPTION ")...)", "1.0.0", "O(N) for N ranges",
+        "Set the quota or the layout of a bucket", .categories = "@admin @slow @dangerous"},
     {"select", 2, COMMAND_FAST | COMMAND_LOADING | COMMAND_SETS_STATE | COMMAND_SELECTS,
         SPECS(BUCKET_AT(1)), run_select, "bucket", "1.0.0", "O(1)",
         "Change the selected database or bucket for the current connection", .group = "connection",

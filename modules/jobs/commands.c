@@ -214,8 +214,7 @@ static bool find_job_keys(const struct command *command, struct key_list *keys)
 }
 
 const struct command commands_job[] = {
-    {"job", -2, 0, NO_KEYS, NULL, "", "1.0.0", "Depends on subcommand",
-        "Commands for jobs"},
+    {"job", -2, 0, NO_KEYS, NULL, "", "1.0.0", "Depends on subcommand", "Commands for jobs"},
     {"job|cancel", 3, COMMAND_WRITE | COMMAND_NAMES | COMMAND_NO_MULTI,
         SPECS(KEY_AT(JOB_NAME, READ_WRITE)), job_run_cancel, "id", "1.0.0", "O(1)",
         "Cancel a job that has not run yet", .categories = "@write @slow @scripting"},
@@ -243,8 +242,9 @@ const struct command commands_job[] = {
         "Get the state of a submitted job", .categories = "@read @slow @scripting"},
     {"job|run", -5, COMMAND_WRITE | COMMAND_JOB, SPECS(KEYS_COUNTED(JOB_NAME + 2, READ_WRITE)),
         run_run, "name KEYS key-count key... [ARGS argument...]", "1.0.0", "That of the program",
-        "Run a program on the leader of its keys", .kind = KIND_JOB_RUN, .read_only_form = "job|read",
-        .find_keys = find_job_keys, .categories = "@write @slow @scripting", .hooks = &job_hooks},
+        "Run a program on the leader of its keys", .kind = KIND_JOB_RUN,
+        .read_only_form = "job|read", .find_keys = find_job_keys,
+        .categories = "@write @slow @scripting", .hooks = &job_hooks},
     {"job|show", 3, COMMAND_READ | COMMAND_NAMES | COMMAND_NO_MULTI, SPECS(KEY_AT(JOB_NAME, READ)),
         run_show, "name", "1.0.0", "O(1)", "Get the text of a program",
         .categories = "@read @slow @scripting"},

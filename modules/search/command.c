@@ -287,26 +287,44 @@ static const struct command_hooks list_hooks = {.route = route_list};
 #define CURSOR_ROW(name, arity, run, syntax, summary)                                              \
     {name, arity, COMMAND_WRITE | COMMAND_REMOVES, SPECS(KEY_AT(2, READ)), run, syntax, "8.0.0",   \
         "O(N) for N rows", summary, .kind = KIND_INDEX, .categories = "@read @search @slow"}
-#define QUERY_OPTIONS "[VERBATIM] [NOSTOPWORDS] [INKEYS count document...] [INFIELDS count field...] [SLOP slop] [INORDER] [LANGUAGE language] [SCORER (BM25STD|BM25|TFIDF|TFIDF.DOCNORM|DISMAX|DOCSCORE)] [WITHCOUNT|WITHOUTCOUNT] [TIMEOUT ms] [PARAMS count (name value)...] [DIALECT dialect]"
+#define QUERY_OPTIONS                                                                              \
+    "[VERBATIM] [NOSTOPWORDS] [INKEYS count document...] [INFIELDS count field...] [SLOP slop] "   \
+    "[INORDER] [LANGUAGE language] [SCORER (BM25STD|BM25|TFIDF|TFIDF.DOCNORM|DISMAX|DOCSCORE)] "   \
+    "[WITHCOUNT|WITHOUTCOUNT] [TIMEOUT ms] [PARAMS count (name value)...] [DIALECT dialect]"
 #define CURSOR_OPTIONS "[COUNT count] [MAXIDLE ms]"
-#define VECTOR_OPTIONS "(FLAT|HNSW) count TYPE (FLOAT32|FLOAT64|FLOAT16|BFLOAT16|INT8|UINT8) DIM dimensions DISTANCE_METRIC (L2|IP|COSINE) [INITIAL_CAP capacity] [BLOCK_SIZE length] [M number] [EF_CONSTRUCTION number] [EF_RUNTIME number] [EPSILON epsilon] [RERANK (TRUE|FALSE)]"
-#define FIELD_DEFINITIONS "(field [AS alias] (TEXT [WEIGHT weight] [NOSTEM]|TAG [SEPARATOR separator] [CASESENSITIVE]|NUMERIC|GEO|VECTOR " VECTOR_OPTIONS ") [WITHSUFFIXTRIE] [INDEXEMPTY] [SORTABLE] [UNF] [NOINDEX] [INDEXMISSING])..."
-#define REDUCERS "(COUNT|COUNT_DISTINCT|COUNT_DISTINCTISH|SUM|MIN|MAX|AVG|STDDEV|QUANTILE|TOLIST|FIRST_VALUE|RANDOM_SAMPLE)"
-#define PIPELINE_STEPS "[LOAD (*|count (field [AS alias])...)|APPLY expression [AS alias]|FILTER expression|GROUPBY count [property]... [REDUCE " REDUCERS " count [argument]... [BY property [ASC|DESC]] [AS alias]]...|SORTBY count (property [ASC|DESC])... [MAX number]|LIMIT offset count]..."
+#define VECTOR_OPTIONS                                                                             \
+    "(FLAT|HNSW) count TYPE (FLOAT32|FLOAT64|FLOAT16|BFLOAT16|INT8|UINT8) DIM dimensions "         \
+    "DISTANCE_METRIC (L2|IP|COSINE) [INITIAL_CAP capacity] [BLOCK_SIZE length] [M number] "        \
+    "[EF_CONSTRUCTION number] [EF_RUNTIME number] [EPSILON epsilon] [RERANK (TRUE|FALSE)]"
+#define FIELD_DEFINITIONS                                                                          \
+    "(field [AS alias] (TEXT [WEIGHT weight] [NOSTEM]|TAG [SEPARATOR separator] "                  \
+    "[CASESENSITIVE]|NUMERIC|GEO|VECTOR " VECTOR_OPTIONS                                           \
+    ") [WITHSUFFIXTRIE] [INDEXEMPTY] [SORTABLE] [UNF] [NOINDEX] [INDEXMISSING])..."
+#define REDUCERS                                                                                   \
+    "(COUNT|COUNT_DISTINCT|COUNT_DISTINCTISH|SUM|MIN|MAX|AVG|STDDEV|QUANTILE|TOLIST|FIRST_VALUE|"  \
+    "RANDOM_SAMPLE)"
+#define PIPELINE_STEPS                                                                             \
+    "[LOAD (*|count (field [AS alias])...)|APPLY expression [AS alias]|FILTER expression|GROUPBY " \
+    "count [property]... [REDUCE " REDUCERS                                                        \
+    " count [argument]... [BY property [ASC|DESC]] [AS alias]]...|SORTBY count (property "         \
+    "[ASC|DESC])... [MAX number]|LIMIT offset count]..."
 
 const struct command commands_search[] = {
     {"ft.create", -5, WRITES, run_create_index,
-        "index-name [ON (HASH|JSON)] [PREFIX count prefix...] [FILTER expression] [LANGUAGE language] [SCORE score] [STOPWORDS count [word]...] [SKIPINITIALSCAN] [NOOFFSETS] [NOHL] [NOFIELDS] [NOFREQS] [MAXTEXTFIELDS] SCHEMA " FIELD_DEFINITIONS,
+        "index-name [ON (HASH|JSON)] [PREFIX count prefix...] [FILTER expression] [LANGUAGE "
+        "language] [SCORE score] [STOPWORDS count [word]...] [SKIPINITIALSCAN] [NOOFFSETS] [NOHL] "
+        "[NOFIELDS] [NOFREQS] [MAXTEXTFIELDS] SCHEMA " FIELD_DEFINITIONS,
         "8.0.0", "O(N) for N keys with the prefixes, in the background",
         "Create an index of hashes or JSON documents", .kind = KIND_INDEX},
-    {"ft.alter", -5, WRITES, run_alter_index, "index-name [SKIPINITIALSCAN] SCHEMA ADD " FIELD_DEFINITIONS,
-        "8.0.0", "O(N) for N documents, in the background", "Add fields to an index",
-        .kind = KIND_INDEX},
+    {"ft.alter", -5, WRITES, run_alter_index,
+        "index-name [SKIPINITIALSCAN] SCHEMA ADD " FIELD_DEFINITIONS, "8.0.0",
+        "O(N) for N documents, in the background", "Add fields to an index", .kind = KIND_INDEX},
     {"ft.dropindex", -2, REMOVES, run_drop_index, "index-name [DD]", "8.0.0",
         "O(1), or O(N) for N documents with DD", "Delete an index, and with DD its documents",
         .kind = KIND_INDEX, .variant = DROP_KEEPS_DOCUMENTS},
-    {"ft.drop", -2, REMOVES, run_drop_index, "index-name [KEEPDOCS]", "8.0.0", "O(N) for N documents",
-        "Delete an index and its documents", .kind = KIND_INDEX, .variant = DROP_DELETES_DOCUMENTS},
+    {"ft.drop", -2, REMOVES, run_drop_index, "index-name [KEEPDOCS]", "8.0.0",
+        "O(N) for N documents", "Delete an index and its documents", .kind = KIND_INDEX,
+        .variant = DROP_DELETES_DOCUMENTS},
     {"ft.aliasadd", 3, WRITES, run_alias, "alias index-name", "8.0.0", "O(1)",
         "Add an alias for an index", .kind = KIND_INDEX, .variant = ALIAS_ADD},
     {"ft.aliasupdate", 3, WRITES, run_alias, "alias index-name", "8.0.0", "O(1)",
@@ -321,10 +339,13 @@ const struct command commands_search[] = {
     {"ft.tagvals", 3, READS, run_tagvals, "index-name field", "8.0.0", "O(N) for N distinct tags",
         "List the values of a tag field", .kind = KIND_INDEX},
     {"ft.search", -3, READS, run_search,
-        "index-name query [NOCONTENT] [WITHSCORES] [WITHSORTKEYS] [WITHPAYLOADS] [FILTER field min max]... [GEOFILTER field longitude latitude radius (M|KM|FT|MI)]... [RETURN count [field [AS alias]]...] [SORTBY field [ASC|DESC]] [LIMIT offset count] " QUERY_OPTIONS,
+        "index-name query [NOCONTENT] [WITHSCORES] [WITHSORTKEYS] [WITHPAYLOADS] [FILTER field min "
+        "max]... [GEOFILTER field longitude latitude radius (M|KM|FT|MI)]... [RETURN count [field "
+        "[AS alias]]...] [SORTBY field [ASC|DESC]] [LIMIT offset count] " QUERY_OPTIONS,
         "8.0.0", "O(N) for N matches", "Find documents", .kind = KIND_INDEX},
     {"ft.aggregate", -3, READS, run_aggregate,
-        "index-name query " PIPELINE_STEPS " [ADDSCORES] [WITHCURSOR " CURSOR_OPTIONS "] " QUERY_OPTIONS,
+        "index-name query " PIPELINE_STEPS " [ADDSCORES] [WITHCURSOR " CURSOR_OPTIONS
+        "] " QUERY_OPTIONS,
         "8.0.0", "O(N) for N matches", "Find documents, and group, compute and sort their fields",
         .kind = KIND_INDEX, .writes_with = "withcursor"},
     {CONTAINER_ROW("ft.cursor", "8.0.0", "Read the rows of FT.AGGREGATE in batches")},

@@ -42,15 +42,28 @@ static enum err write_array(struct json_writer *json, struct bytes *rest, int64_
     return OK;
 }
 
-/* ERR_MISMATCH: a name is no text. */
+/* Returns whether all names of a map are text. `rest` begins with the first name. */
+static bool has_readable_names(struct bytes rest, int64_t pairs)
+{
+    struct answer_piece piece;
+    for (int64_t i = 0; i < pairs && reply_take(&rest, &piece); i++) {
+        if ((piece.type != ANSWER_BYTES && piece.type != ANSWER_STATUS) || !is_readable(piece.text))
+            return false;
+        for (uint64_t left = 1; left > 0 && reply_take(&rest, &piece); left--) {
+            if (piece.type == ANSWER_ARRAY || piece.type == ANSWER_SET)
+                left += (uint64_t)piece.number;
+            if (piece.type == ANSWER_MAP) left += 2 * (uint64_t)piece.number;
+        }
+    }
+    return true;
+}
+
 static enum err write_object(struct json_writer *json, struct bytes *rest, int64_t pairs, int depth)
 {
     json_begin_object(json, NULL);
     for (int64_t i = 0; i < pairs; i++) {
         struct answer_piece name;
         if (!reply_take(rest, &name)) return ERR_INVALID;
-        if ((name.type != ANSWER_BYTES && name.type != ANSWER_STATUS) || !is_readable(name.text))
-            return ERR_MISMATCH;
         json_put_name(json, name.text);
         TRY(write_value(json, rest, depth + 1));
     }
@@ -60,14 +73,7 @@ static enum err write_object(struct json_writer *json, struct bytes *rest, int64
 
 static enum err write_map(struct json_writer *json, struct bytes *rest, int64_t pairs, int depth)
 {
-    struct bytes all = *rest;
-    struct json_writer before = *json;
-    size_t size_before = buffer_view(json->out).size;
-    enum err err = write_object(json, rest, pairs, depth);
-    if (err != ERR_MISMATCH) return err;
-    *rest = all;
-    *json = before;
-    json->out->size = json->out->head + size_before;
+    if (has_readable_names(*rest, pairs)) return write_object(json, rest, pairs, depth);
     json_begin_array(json, NULL);
     for (int64_t i = 0; i < pairs; i++)
         TRY(write_array(json, rest, 2, depth));
@@ -75,10 +81,10 @@ static enum err write_map(struct json_writer *json, struct bytes *rest, int64_t 
     return OK;
 }
 
-/* Only those of scripts may be deeper. A map may be written twice, so the work doubles with each level. */
 static enum err write_value(struct json_writer *json, struct bytes *rest, int depth)
 {
-    enum { DEPTH_MAX = 8 };
+    /* COMMAND DOCS needs 15. A map that becomes pairs takes two of the JSON writer's 64 levels. */
+    enum { DEPTH_MAX = 24 };
     struct answer_piece piece;
     if (json->out->failed) return ERR_NOMEM;
     if (depth > DEPTH_MAX || !reply_take(rest, &piece)) return ERR_INVALID;

@@ -46,7 +46,7 @@ static struct bytes take_part(struct bytes *syntax, char separator)
 {
     size_t size = 0;
     for (int depth = 0; size < syntax->size && (depth > 0 || syntax->at[size] != separator);
-         size++) {
+        size++) {
         depth += syntax->at[size] == '[' || syntax->at[size] == '(';
         depth -= syntax->at[size] == ']' || syntax->at[size] == ')';
     }
@@ -123,8 +123,8 @@ static void append_word(char name[NAME_SIZE], struct bytes syntax)
     const char *symbol = strchr(symbols, syntax.at[0]);
     if (symbol != NULL) text_append(name, NAME_SIZE, "%s", symbol_names[symbol - symbols]);
     for (size_t i = 0; symbol == NULL && i < syntax.size; i++) {
-        bool joins = strchr("-_.", syntax.at[i]) != NULL && i + 1 < syntax.size &&
-            isalnum(syntax.at[i + 1]);
+        bool joins =
+            strchr("-_.", syntax.at[i]) != NULL && i + 1 < syntax.size && isalnum(syntax.at[i + 1]);
         if (!joins && !isalnum(syntax.at[i])) break;
         text_append(name, NAME_SIZE, "%c", joins ? '-' : tolower(syntax.at[i]));
     }
@@ -135,7 +135,8 @@ static void append_word(char name[NAME_SIZE], struct bytes syntax)
 static void name_argument(const struct argument *argument, char names[][NAME_SIZE], uint32_t index)
 {
     char *name = names[index], separator = separator_of(argument->body);
-    struct bytes rest = separator != '\0' && argument->token.size > 0 ? argument->token : argument->body;
+    struct bytes rest =
+        separator != '\0' && argument->token.size > 0 ? argument->token : argument->body;
     name[0] = '\0';
     for (int i = 0; i < NAME_PARTS && rest.size > 0; i++)
         append_word(name, take_part(&rest, separator));
@@ -166,7 +167,8 @@ static const char *type_of_value(const struct argument_writer *writer, struct by
 
 static void reply_arguments(struct argument_writer *writer, struct bytes syntax, char separator);
 
-static void reply_argument(struct argument_writer *writer, struct argument argument, const char *name)
+static void reply_argument(
+    struct argument_writer *writer, struct argument argument, const char *name)
 {
     struct call *call = writer->call;
     char separator = separator_of(argument.body);

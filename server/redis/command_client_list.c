@@ -317,8 +317,13 @@ static void run_client_kill(struct call *call)
     }
 }
 
-#define FIELD_FILTERS(prefix) "[" prefix "ID client-id...] [" prefix "TYPE (NORMAL|PUBSUB|MASTER|PRIMARY|REPLICA|SLAVE)] [" prefix "USER user] [" prefix "ADDR address] [" prefix "LADDR address] [" prefix "IP ip] [" prefix "DB bucket] [" prefix "NAME name] [" prefix "LIB-NAME library] [" prefix "LIB-VER version] [" prefix "FLAGS flags] [" prefix "CAPA capabilities]"
-#define FILTERS FIELD_FILTERS("") " [MAXAGE seconds] [IDLE seconds] [SKIPME (YES|NO)] " FIELD_FILTERS("NOT-")
+#define FILTERS                                                                                    \
+    "[ID client-id...] [TYPE (NORMAL|PUBSUB|MASTER|PRIMARY|REPLICA|SLAVE)] [USER user] "           \
+    "[ADDR address] [LADDR address] [IP ip] "                                                      \
+    "[DB bucket] [NAME name] [LIB-NAME library] [LIB-VER version] [FLAGS flags] "                  \
+    "[CAPA capabilities] [MAXAGE seconds] [IDLE seconds] [SKIPME (YES|NO)] [NOT-ID client-id...] " \
+    "[(NOT-TYPE|NOT-USER|NOT-ADDR|NOT-LADDR|NOT-IP|NOT-DB|NOT-NAME|NOT-LIB-NAME|NOT-LIB-VER|"      \
+    "NOT-FLAGS|NOT-CAPA) value]..."
 
 const struct command commands_client_list[] = {
     {"client|info", 2, COMMAND_LOADING, NO_KEYS, run_client_info, "", "6.2.0", "O(1)",

@@ -160,7 +160,7 @@ static void run_page(struct call *call)
 
 const struct command commands_page[] = {
     {"duramen.page", -2, COMMAND_FOLLOWS | COMMAND_NO_MULTI, SPECS(VISIBLE_KEYS), run_page,
-        "prefix [COUNT count] [NOVALUES] [AFTER key|CURSOR id]", "0.7.0",
+        "prefix [COUNT count] [NOVALUES] [AFTER key|CURSOR cursor]", "0.7.0",
         "O(N) where N is the number of ranges and of keys in the page",
         "Get the next keys with a prefix and their values, in key order",
         .categories = "@slow @keyspace @read"},

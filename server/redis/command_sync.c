@@ -146,7 +146,8 @@ static void run_replconf(struct call *call)
 
 const struct command commands_sync[] = {
     {"replconf", -1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, NO_KEYS, run_replconf,
-        "[RDB-ONLY bit|CAPA capability|VERSION version]...", "3.0.0", "O(1)", "Prepare the connection for SYNC"},
+        "[RDB-ONLY bit|CAPA capability|VERSION version]...", "3.0.0", "O(1)",
+        "Prepare the connection for SYNC"},
     {"sync", 1, COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_FOLLOWS | COMMAND_ALL_BUCKETS,
         SPECS(ALL_KEYS(READ)), run_sync, "", "1.0.0", "O(size of all data)",
         "Send all data as an RDB file, for redis-cli --rdb"},

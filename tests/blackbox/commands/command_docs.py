@@ -13,21 +13,28 @@ from redis_peers import PEERS, Peer  # noqa: E402
 
 Doc = dict[bytes, Any]
 
-NODE = ["--ranges", 1, "--enable-debug-command"]
-# These end the connection, or change how it replies.
-NOT_CALLED = r"p?s?(un)?subscribe|monitor|sync|quit|reset|multi|hello|client\|(reply|kill)|duramen\.watch"
+NODE = ["--ranges", 1, "--enable-debug-command", "--log-level", "warn"]
+# These end the connection, change how it replies, or take internal records.
+NOT_CALLED = r"p?s?(un)?subscribe|monitor|sync|quit|reset|multi|hello|client\|(reply|kill)|duramen\.watch|migration.*"
+# Their values are passwords, ACL rules, commands or the names of settings.
+NOT_PROBED = r"auth|acl\|(setuser|dryrun)|fence|duramen\.once|command\|getkeys.*|config\|set"
 VALUES = {"timeout": "0.001", "duration": "0", "error-rate": "0.1", "id": "1-1", "path": "$", "first-id": "-", "last-id": "1-1",
           "deleted-id": "0-1", "bucket": "0", "type": "u8", "index-name": "i", "query": "*", "property": "@f", "field": "f", "member": "f",
-          "expression": "1", "language": "english", "user": "default", "flags": "N", "capabilities": "r", "alias": "a", "group": "g"}
+          "expression": "1", "language": "english", "user": "default", "flags": "N", "capabilities": "r", "alias": "a", "group": "g",
+          "rule": "on", "setting": "timeout"}
 # Creates the key `k` that the commands of a group need.
 FIXTURES = {
     "string": ["SET k 1"], "bitmap": ["SET k 1"], "generic": ["RPUSH k 1"], "hash": ["HSET k f 1"], "list": ["RPUSH k 1 1 1"],
     "set": ["SADD k f"], "sorted-set": ["ZADD k 1 f"], "geo": ["GEOADD k 1 1 f"], "hyperloglog": ["PFADD k f"], "bloom": ["BF.ADD k f"],
     "json": ["JSON.SET k $ [1]"], "stream": ["XADD k 1-0 f 1", "XGROUP CREATE k g 0"], "search": ["FT.CREATE i SCHEMA f NUMERIC SORTABLE"]}
 MALFORMED = re.compile(r"syntax|wrong number|unknown (argument|sub|option)|unrecognized|unsupported|expected an argument|bad arguments", re.I)
-# A parser may know a word only to refuse it.
-REFUSED = re.compile(r"not supported|not compatible|can only be used|only supported")
+# A parser may know a word only to refuse it. The last two are errors about a value: JSON, or a query.
+REFUSED = re.compile(r"not support|not compatible|can only be used|only supported|expected ident|at offset")
 NONSENSE = "zzzz"
+VALUE_WORDS = {"true", "false", "null"}  # of JSON
+HIDDEN = (("bitop", "DIFF1"), ("zscan", "NOSCORES"), ("hsetex", "NX"), ("geosearch", "BYPOLYGON"), ("xclaim", "LASTID"), ("restore", "FREQ"),
+          ("zunion", "COUNT"), ("bucket|create", "MAX_KEYS"), ("command|list", "MODULE"), ("ft.create", "NOHL"), ("ft.create", "NOSTEM"),
+          ("ft.create", "EF_RUNTIME"), ("ft.search", "GEOFILTER"), ("ft.aggregate", "ADDSCORES"), ("ft.cursor|read", "MAXIDLE"))
 
 
 def all_docs(client: Client) -> dict[str, Doc]:
@@ -116,7 +123,7 @@ def calls_of(docs: dict[str, Doc]) -> Iterator[tuple[str, list[list[str]]]]:
 
 
 def replies_to(client: Client, doc: Doc, calls: list[list[str]]) -> list[Any]:
-    fixture = [line.split() for line in ["CLIENT UNPAUSE", "FLUSHALL", *FIXTURES.get(doc[b"group"].decode(), [])]]
+    fixture = [line.split() for line in ["CLIENT TRACKING OFF", "FLUSHALL", *FIXTURES.get(doc[b"group"].decode(), [])]]
     return client.pipeline(fixture + calls)[len(fixture):]
 
 
@@ -148,18 +155,30 @@ def vocabularies() -> dict[str, set[str]]:
     return found
 
 
-def unknown_options(client: Client, doc: Doc, calls: list[list[str]], words: set[str]) -> Iterator[str]:
-    """Puts each word behind each call and in the place of each option. A parser knows a word if it replies otherwise than to nonsense."""
-    known = tokens(doc)
-    places = {(tuple(calls[0][:i]), tuple(calls[0][i:])) for i in range(1, len(calls[0]) + 1)}
-    places |= {(tuple(call[:i]), tuple(call[i + 1:])) for call in calls for i, word in enumerate(call) if i and word.lower() in known}
-    patterns = sorted({(before, operands + after) for before, after in places for operands in ((), ("1",))})
+def unknown_options(client: Client, name: str, doc: Doc, calls: list[list[str]], words: set[str]) -> Iterator[str]:
+    """Tries each word at each place of the shortest call, and instead of each option. A parser knows a word if it refuses nonsense
+    there, and replies otherwise to the word."""
+    known, first = tokens(doc), 1 + name.count("|")
+    places = {(tuple(calls[0][:i]), tuple(calls[0][i:])) for i in range(first, len(calls[0]) + 1)}
+    places |= {(tuple(call[:i]), tuple(call[i + 1:])) for call in calls for i in range(first, len(call))
+               if call[i].lower() in known and (call is calls[0] or call[i] not in calls[0])}
+    # one of these operands stands behind the word, and may be wrong for it
+    patterns = sorted({(before, operands + after) for before, after in places for operands in ((), ("1",), ("1", "1"))})
     baseline = replies_to(client, doc, [[*before, NONSENSE, *after] for before, after in patterns])
-    probes = [([*before, word, *after], word, str(usual)) for (before, after), usual in zip(patterns, baseline)
-              if isinstance(usual, RespError) for word in sorted(words - known)]
-    for (call, word, usual), reply in zip(probes, replies_to(client, doc, [call for call, _, _ in probes])):
-        if str(reply).lower() != usual.lower().replace(NONSENSE, word) and not isinstance(reply, RespError):
+    refusals: dict[tuple[tuple[str, ...], int], tuple[tuple[str, ...], str]] = {}
+    for (before, after), usual in zip(patterns, baseline):
+        if isinstance(usual, RespError) and "wrong number" not in str(usual):
+            refusals[before, min(len(after), 3)] = after, str(usual).lower()
+    probes = [([*before, word, *after], usual.replace(NONSENSE, word))
+              for (before, _), (after, usual) in refusals.items() for word in sorted(words - known)]
+    for (call, usual), reply in zip(probes, replies_to(client, doc, [call for call, _ in probes])):
+        if str(reply).lower() != usual and not REFUSED.search(str(reply)):
             yield f"{' '.join(call)}: {reply}"
+
+
+def without(arguments: list[Doc], token: bytes) -> list[Doc]:
+    return [argument | {b"arguments": without(argument.get(b"arguments", []), token)}
+            for argument in arguments if argument.get(b"token") != token]
 
 
 def test_no_parser_knows_an_option_that_is_not_documented() -> None:
@@ -168,9 +187,14 @@ def test_no_parser_knows_an_option_that_is_not_documented() -> None:
         client = node.client()
         docs = all_docs(client)
         calls = dict(calls_of(docs))
-        found = [line for name in calls if name in words and not name.endswith("|help")
-                 for line in unknown_options(client, docs[name], calls[name], words[name] - set(docs))]
+        found = [line for name in calls if not re.fullmatch(NOT_PROBED, name)
+                 for line in unknown_options(client, name, docs[name], calls[name], words.get(name, set()) - VALUE_WORDS)]
         check(not found, "\n".join(found))
+        # Each option is found when the documentation lacks it.
+        for name, option in HIDDEN:
+            doc = docs[name] | {b"arguments": without(docs[name][b"arguments"], option.encode())}
+            found = list(unknown_options(client, name, doc, dict(calls_of({name: doc}))[name], words[name] & {option.lower()}))
+            check(found, "the test misses an option", name, option)
 
 
 if __name__ == "__main__":
