@@ -3,15 +3,14 @@ site_name: Duramen
 site_dir: build/site
 use_directory_urls: false
 strict: true
+# Debian 12's own themes refer to scripts that they lack, and to a CDN.
 theme:
-  name: readthedocs
-  highlightjs: false # the theme would load it from a CDN
-  navigation_depth: 2
-  prev_next_buttons_location: none
-hooks: [scripts/mkdocs_hooks.py]
+  name: null
+  custom_dir: scripts/site
+  include_search_page: true
+  search_index_only: true
+hooks: [scripts/site/hooks.py]
 watch: [README.md, CHANGELOG.md, CONTRIBUTING.md]
-extra_css: [site/site.css]
-extra_javascript: [site/search.js]
 markdown_extensions: [sane_lists]
 
 # A pattern stands for the pages that match it and are not named elsewhere.

@@ -13,10 +13,10 @@ static json_t *subcommand_json(const struct subcommand *command)
         if (flag->name == NULL) continue;
         const char letter[] = {flag->letter, '\0'};
         json_array_append_new(flags,
-            json_pack("{ss ss? ss? ss? ss? ss}", "name", flag->name, "letter",
-                flag->letter != '\0' ? letter : NULL, "argument", flag->argument, "variable",
-                flag->variable, "default", flag->fallback[0] != '\0' ? flag->fallback : NULL,
-                "help", flag->help));
+            json_pack("{ss ss? ss? sb ss? ss? ss}", "name", flag->name, "letter",
+                flag->letter != '\0' ? letter : NULL, "argument", flag->argument, "is_switch",
+                flag->kind == OPTION_SWITCH, "variable", flag->variable, "default",
+                flag->fallback[0] != '\0' ? flag->fallback : NULL, "help", flag->help));
     }
     return json_pack("{ss ss ss ss so}", "name", command->name, "summary", command->summary,
         "usage", command->usage != NULL ? command->usage : "", "description", command->doc, "flags",

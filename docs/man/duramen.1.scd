@@ -31,9 +31,12 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen serve --data /var/lib/duramen++
-	duramen serve --data ./data --listen 7000 --http off++
-	duramen serve --data n2 --listen 7389 --http 7390 --peer 7391 --join 7381++
+	duramen serve --data /var/lib/duramen
+
+	duramen serve --data ./data --listen 7000 --http off
+
+	duramen serve --data n2 --listen 7389 --http 7390 --peer 7391 --join 7381
+
 	duramen serve --config /etc/duramen/duramen.conf
 
 *duramen get [OPTION...] KEY*
@@ -43,7 +46,8 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen get greeting++
+	duramen get greeting
+
 	duramen get -b photos cat --raw > cat.jpg
 
 	*\--node HOST:PORT[,...]*
@@ -68,7 +72,8 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen set greeting hello --ttl 60s++
+	duramen set greeting hello --ttl 60s
+
 	duramen set -b photos cat < cat.jpg
 
 	*\--node HOST:PORT[,...]*
@@ -99,7 +104,8 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen put greeting hello --ttl 60s++
+	duramen put greeting hello --ttl 60s
+
 	duramen put -b photos cat < cat.jpg
 
 	*\--node HOST:PORT[,...]*
@@ -130,7 +136,8 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen del greeting user:1++
+	duramen del greeting user:1
+
 	duramen scan session: --hex | xargs -r duramen del --hex-key
 
 	*\--node HOST:PORT[,...]*
@@ -149,7 +156,8 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen scan user: --values --limit 10++
+	duramen scan user: --values --limit 10
+
 	duramen scan -b sessions | wc -l
 
 	*\--node HOST:PORT[,...]*
@@ -180,7 +188,8 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen watch config:++
+	duramen watch config:
+
 	duramen watch '' --json --node db1,db2,db3
 
 	*\--node HOST:PORT[,...]*
@@ -190,7 +199,7 @@ The same program is the server, the client and the operator's tool. A command's 
 		the bucket, by name or number (default 0)
 
 	*\--from POSITION*
-		begin with the changes after this position (default: now)
+		begin with the changes after this position (default now)
 
 	*\--positions*
 		print the position at the start, after each change, and every 2 s
@@ -219,10 +228,14 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen cli++
-	duramen cli HSET user:1 name Ada++
-	duramen cli --json HGETALL user:1++
-	duramen cli --eval limit.lua user:1 , 100 60++
+	duramen cli
+
+	duramen cli HSET user:1 name Ada
+
+	duramen cli --json HGETALL user:1
+
+	duramen cli --eval limit.lua user:1 , 100 60
+
 	duramen cli --node 7379,7389,7399 < commands.txt
 
 	*\--node HOST:PORT[,...]*
@@ -254,10 +267,10 @@ The same program is the server, the client and the operator's tool. A command's 
 	*\--json*
 		print the node's status as JSON
 
-	*\--watch TIME*
+	*\--watch[=TIME]*
 		show it again every second, or every TIME, until Ctrl-C
 
-	*\--wait TIME*
+	*\--wait[=TIME]*
 		wait until it is OK, for a minute or for TIME, also while no node answers yet
 
 	*\--details*
@@ -389,11 +402,16 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen backup --out monday.backup++
-	duramen backup --every 1h --keep 24 --dir /backup++
-	duramen backup --continuous --retain 7d --dir s3://backups/prod++
-	duramen backup --make-key backup.key++
-	duramen backup --dir /backup --key-file backup.key --after 'scp "$1" vault:'++
+	duramen backup --out monday.backup
+
+	duramen backup --every 1h --keep 24 --dir /backup
+
+	duramen backup --continuous --retain 7d --dir s3://backups/prod
+
+	duramen backup --make-key backup.key
+
+	duramen backup --dir /backup --key-file backup.key --after 'scp "$1" vault:'
+
 	duramen backup --node db1:7380 --out - | ssh vault 'cat > db1.backup'
 
 	*\--out FILE*
@@ -443,9 +461,12 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen restore --in monday.backup --data ./data++
-	duramen restore --in monday.backup --node db1:7380++
-	duramen restore --in s3://backups/prod --data ./data --at 2026-12-29T10:15:00Z++
+	duramen restore --in monday.backup --data ./data
+
+	duramen restore --in monday.backup --node db1:7380
+
+	duramen restore --in s3://backups/prod --data ./data --at 2026-12-29T10:15:00Z
+
 	duramen restore --in /backup --node db1:7380 --bucket 0 --replace --before ID
 
 	*\--in FILE*
@@ -519,7 +540,8 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen import dump.rdb --dry-run++
+	duramen import dump.rdb --dry-run
+
 	duramen import /var/lib/redis/appendonlydir
 
 	*\--dry-run*
@@ -541,7 +563,8 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen follow redis://old-host:6379++
+	duramen follow redis://old-host:6379
+
 	duramen follow --promote --pause
 
 	*\--promote*
@@ -601,13 +624,20 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen bench --load --clients 50 --workload get++
-	duramen bench --node 127.0.0.1:6379 --workload a --rate 50000 --plot a.svg++
-	duramen bench --node 127.0.0.1:7379,127.0.0.1:7389,127.0.0.1:7399 --workload mixed++
-	duramen bench --node 127.0.0.1:7379,127.0.0.1:7389 --load --workload own --locality 90++
-	duramen bench --node 127.0.0.1:7379,127.0.0.1:7389 --load --workload a --mode quorum++
-	duramen bench --load --command zrange --keys 1 --elements 1M++
-	duramen bench --engine duramen,lmdb,rocksdb --in-flight 64 --rounds 3++
+	duramen bench --load --clients 50 --workload get
+
+	duramen bench --node 127.0.0.1:6379 --workload a --rate 50000 --plot a.svg
+
+	duramen bench --node 127.0.0.1:7379,127.0.0.1:7389,127.0.0.1:7399 --workload mixed
+
+	duramen bench --node 127.0.0.1:7379,127.0.0.1:7389 --load --workload own --locality 90
+
+	duramen bench --node 127.0.0.1:7379,127.0.0.1:7389 --load --workload a --mode quorum
+
+	duramen bench --load --command zrange --keys 1 --elements 1M
+
+	duramen bench --engine duramen,lmdb,rocksdb --in-flight 64 --rounds 3
+
 	duramen bench --engine disk,log --in-flight 64
 
 	What is measured, and how: docs/BENCH.md.
@@ -832,8 +862,10 @@ The same program is the server, the client and the operator's tool. A command's 
 
 	Examples:
 
-	duramen cert++
-	duramen cert --name n2 --host db2.example.com,10.0.0.2++
+	duramen cert
+
+	duramen cert --name n2 --host db2.example.com,10.0.0.2
+
 	duramen cert --client alice,bob
 
 	*\--dir DIR*
@@ -909,6 +941,9 @@ Every command takes the first three, and those that talk to a node take the othe
 	RESP or HTTP addresses of nodes, or ports of this machine, tried in turn; also DURAMEN\_NODE (default 127.0.0.1:7380)
 
 ; commands: end
+
+In *--node*, a port alone is one of this machine, and a host alone has the default port. redis://, rediss://, http:// or https:// may
+stand before an address. A node that says nothing for 2 s is passed over.
 
 # SETTINGS
 

@@ -16,8 +16,8 @@ Doc = dict[bytes, Any]
 NODE = ["--ranges", 1, "--enable-debug-command", "--log-level", "warn"]
 # These end the connection, change how it replies, or take internal records.
 NOT_CALLED = r"p?s?(un)?subscribe|monitor|sync|quit|reset|multi|hello|client\|(reply|kill)|duramen\.watch|migration.*"
-# Their values are passwords, ACL rules, commands or the names of settings.
-NOT_PROBED = r"auth|acl\|(setuser|dryrun)|fence|duramen\.once|command\|getkeys.*|config\|set"
+# Their values are passwords, ACL rules, commands, the names of settings, or keys that would be waited for.
+NOT_PROBED = r"auth|acl\|(setuser|dryrun)|fence|duramen\.once|command\|getkeys.*|config\|set|b[lrz]pop.*"
 VALUES = {"timeout": "0.001", "duration": "0", "error-rate": "0.1", "id": "1-1", "path": "$", "first-id": "-", "last-id": "1-1",
           "deleted-id": "0-1", "bucket": "0", "type": "u8", "index-name": "i", "query": "*", "property": "@f", "field": "f", "member": "f",
           "expression": "1", "language": "english", "user": "default", "flags": "N", "capabilities": "r", "alias": "a", "group": "g",
@@ -124,7 +124,7 @@ def calls_of(docs: dict[str, Doc]) -> Iterator[tuple[str, list[list[str]]]]:
 
 def replies_to(client: Client, doc: Doc, calls: list[list[str]]) -> list[Any]:
     fixture = [line.split() for line in ["CLIENT TRACKING OFF", "FLUSHALL", *FIXTURES.get(doc[b"group"].decode(), [])]]
-    return client.pipeline(fixture + calls)[len(fixture):]
+    return client.pipeline(fixture + calls)[len(fixture):] if calls else []
 
 
 def test_every_documented_option_is_accepted() -> None:
@@ -195,6 +195,18 @@ def test_no_parser_knows_an_option_that_is_not_documented() -> None:
             doc = docs[name] | {b"arguments": without(docs[name][b"arguments"], option.encode())}
             found = list(unknown_options(client, name, doc, dict(calls_of({name: doc}))[name], words[name] & {option.lower()}))
             check(found, "the test misses an option", name, option)
+
+
+@labels("long")
+def test_the_options_of_redis_and_valkey_are_documented() -> None:
+    with Node(args=NODE) as node:
+        ours = all_docs(node.client())
+    for program in PEERS:
+        with Peer(program=program) as peer:
+            theirs = all_docs(peer.client)
+        lacking = {name: tokens(theirs[name]) - tokens(ours[name]) for name in ours
+                   if name in theirs and not ours[name][b"summary"].startswith(b"Refused")}
+        check(not any(lacking.values()), program, {name: sorted(words) for name, words in lacking.items() if words})
 
 
 if __name__ == "__main__":

@@ -12,11 +12,10 @@ from typing import Any, Iterator
 
 from mkdocs.structure.files import File, Files
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = tempfile.TemporaryDirectory(prefix="duramen-site-")  # the converted pages, which MkDocs reads
-FOLDER_LINKS_MAX = 50  # a larger folder's page only names its files
-CODE_OR_LINK = re.compile(r"^```.*?^```|`[^`]*`|(?<=\]\()(?P<path>[^)#:\s]+)(?=[#)])", re.M | re.S)
+FENCE_OR_LINK = re.compile(r"^```.*?^```|(?<=\]\()(?P<path>[^)#:\s]+)(?=[#)])", re.M | re.S)
 
 
 def site_path(path: Path) -> str:
@@ -36,7 +35,7 @@ def markdown_of(path: Path) -> tuple[str, Path]:
     title = f"# {path.relative_to(ROOT)}\n\n"
     if path.is_dir():
         entries = sorted(entry for entry in path.iterdir() if entry.name != "__pycache__")
-        links = len(entries) <= FOLDER_LINKS_MAX
+        links = path.relative_to(ROOT).parts[0] in ("docs", "examples", "packaging")  # else the site would have most of the sources
         return title + "".join(f"- [`{e.name}`]({e.name})\n" if links and e.is_file() else f"- `{e.name}`\n" for e in entries), path
     text = path.read_text(encoding="utf-8", errors="replace")
     return text if path.suffix == ".md" else title + re.sub(r"(?m)^", "    ", text), path.parent
@@ -103,7 +102,7 @@ def on_files(files: Any, config: Any) -> Any:
         copy.parent.mkdir(parents=True, exist_ok=True)
         if path.suffix == ".md":
             text = "\n".join(with_wide_lists(text))
-        copy.write_text(CODE_OR_LINK.sub(relinked, text), encoding="utf-8")
+        copy.write_text(FENCE_OR_LINK.sub(relinked, text), encoding="utf-8")
         kept.append(File(site_path(path), PAGES.name, config["site_dir"], config["use_directory_urls"]))
     return Files(kept)
 
@@ -114,8 +113,9 @@ def on_page_content(html: str, **_: Any) -> str:
 
 
 def on_post_build(config: Any) -> None:
-    """Search leaves out the source files."""
+    """Search leaves out the source files. Its index is also a script, which a browser loads even without a server."""
     path = Path(config["site_dir"], "search/search_index.json")
     index = json.loads(path.read_text(encoding="utf-8"))
     index["docs"] = [entry for entry in index["docs"] if not entry["location"].startswith("source/")]
     path.write_text(json.dumps(index), encoding="utf-8")
+    path.with_suffix(".js").write_text(f"window.searchIndex = {json.dumps(index)};\n", encoding="utf-8")
