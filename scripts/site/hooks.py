@@ -11,11 +11,13 @@ from pathlib import Path, PurePosixPath
 from typing import Any, Iterator
 
 from mkdocs.structure.files import File, Files
+from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = tempfile.TemporaryDirectory(prefix="duramen-site-")  # the converted pages, which MkDocs reads
-FENCE_OR_LINK = re.compile(r"^```.*?^```|(?<=\]\()(?P<path>[^)#:\s]+)(?=[#)])", re.M | re.S)
+SOURCES: list[File] = []  # the pages below source/
+FENCE_OR_LINK = re.compile(r"^```.*?^```|(?:(?<=\]\()|(?<=<img src=\"))(?P<path>[^)#:\"\s]+)(?=[#)\"])", re.M | re.S)
 
 
 def site_path(path: Path) -> str:
@@ -104,7 +106,14 @@ def on_files(files: Any, config: Any) -> Any:
             text = "\n".join(with_wide_lists(text))
         copy.write_text(FENCE_OR_LINK.sub(relinked, text), encoding="utf-8")
         kept.append(File(site_path(path), PAGES.name, config["site_dir"], config["use_directory_urls"]))
-    return Files(kept)
+    SOURCES[:] = [file for file in kept if file.src_path.startswith("source/")]
+    return Files([file for file in kept if not file.src_path.startswith("source/")])
+
+
+def on_nav(nav: Any, config: Any, files: Any) -> None:
+    """Adds the source files only now, so that MkDocs does not miss each of them in the navigation."""
+    for file in SOURCES:
+        files.append(Page(None, file, config).file)
 
 
 def on_page_content(html: str, **_: Any) -> str:

@@ -35,10 +35,11 @@ function show() {
   const found = sections.map((section) => ({ ...section, score: words.length && score(section, words) }))
     .filter((section) => section.score > 0).sort((one, other) => other.score - one.score);
   results.replaceChildren(element('p', `Sections found: ${found.length}`), ...found.slice(0, RESULTS_MAX).map(({ location, title, text }) => {
-    const start = text.lastIndexOf(' ', text.toLowerCase().indexOf(words[0]) - EXCERPT_SIZE / 3) + 1;
+    const first = title.toLowerCase().includes(words[0]) ? 0 : text.toLowerCase().indexOf(words[0]);
+    const start = text.lastIndexOf(' ', first - EXCERPT_SIZE / 3) + 1;
     const link = Object.assign(element('a', title), { href: location });
     return element('article', element('h3', link, element('small', pageTitles.get(location.split('#')[0]) ?? '')),
-      element('p', (start > 0 ? '…' : '') + text.slice(start, start + EXCERPT_SIZE)));
+      element('p', (start > 0 ? '…' : '') + text.slice(start, start + EXCERPT_SIZE) + (text.length > start + EXCERPT_SIZE ? '…' : '')));
   }));
 }
 
