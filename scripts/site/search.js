@@ -1,5 +1,6 @@
 // Finds the sections that contain all words of the query. MkDocs' own search drops GET as a stop word, and takes the
 // dashes of a flag for operators.
+/* global document, window */
 'use strict';
 
 const RESULTS_MAX = 50;

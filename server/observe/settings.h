@@ -40,7 +40,7 @@ void settings_limit_sizes(struct server *server);
 /* Sets the limit of connections, which is not above connections_most, and how many of the rest are spare. */
 void settings_limit_connections(struct server *server, uint32_t wanted);
 
-/* Returns how the setting can change: by CONFIG SET on one "node" or the whole "cluster", by a "restart", or "never". */
+/* Returns how it changes: by CONFIG SET on one "node" or the whole "cluster", by a "restart", or "never". */
 const char *setting_changes(const struct option_spec *spec);
 /* Returns the value as a flag would take it, in its smallest unit; "" for none. NULL: it is not shown. */
 const char *setting_text(

@@ -94,9 +94,13 @@ static bool is_live_other(const struct node *node, uint32_t number)
 /* NULL: no memory. */
 static struct shared_member *member_of(struct server *server, uint16_t number)
 {
-    while (shared_of(server)->members.count <= number && ARRAY_ROOM(&shared_of(server)->members, 1))
-        shared_of(server)->members.at[shared_of(server)->members.count++] = (struct shared_member){0};
-    return number < shared_of(server)->members.count ? &shared_of(server)->members.at[number] : NULL;
+    while (
+        shared_of(server)->members.count <= number && ARRAY_ROOM(&shared_of(server)->members, 1)) {
+        shared_of(server)->members.at[shared_of(server)->members.count++] =
+            (struct shared_member){0};
+    }
+    return number < shared_of(server)->members.count ? &shared_of(server)->members.at[number]
+                                                     : NULL;
 }
 
 /* ---- settings ---- */
@@ -324,7 +328,8 @@ static void on_message(struct op_host *host, uint16_t from, struct bytes message
     }
     struct shared_member *member = member_of(server, from);
     if (member != NULL) member->confirmed = number; /* else it is asked again */
-    if (shared_of(server)->setters.count > 0 && !has_unconfirmed(server, false)) wake_setters(server);
+    if (shared_of(server)->setters.count > 0 && !has_unconfirmed(server, false))
+        wake_setters(server);
 }
 
 /* In a small cluster the counts leave in the turn that changes them, so they arrive before the command's reply. */

@@ -15,7 +15,12 @@ bool shared_note_setting(struct server *server, const void *field);
 /* Replies OK when all live members have this node's settings, or after a second. */
 void shared_reply_ok(struct call *call);
 
-enum shared_count { SHARED_EXPIRED_KEYS, SHARED_EXPIRED_FIELDS, SHARED_EVICTED_KEYS, SHARED_COUNTS };
+enum shared_count {
+    SHARED_EXPIRED_KEYS,
+    SHARED_EXPIRED_FIELDS,
+    SHARED_EVICTED_KEYS,
+    SHARED_COUNTS
+};
 
 /* Returns the count of the whole cluster since this node started, or since shared_reset_counts(). */
 uint64_t shared_count(const struct server *server, enum shared_count which);

@@ -45,7 +45,7 @@ struct argument_writer {
 static struct bytes take_part(struct bytes *syntax, char separator)
 {
     size_t size = 0;
-    for (int depth = 0; size < syntax->size && (depth > 0 || syntax->at[size] != separator);
+    for (int depth = 0; size < syntax->size && (depth > 0 || (char)syntax->at[size] != separator);
         size++) {
         depth += syntax->at[size] == '[' || syntax->at[size] == '(';
         depth -= syntax->at[size] == ']' || syntax->at[size] == ')';

@@ -350,7 +350,8 @@ class Names:
         top = "|".join(sorted(re.escape(folder) for folder in self.folders if "/" not in folder))
         self.path = re.compile(r"(?<![\w/.<$:-])(?:%s)/(?:[\w./*{},-]*[\w*}])?" % (top or "-"))
         code = "\n".join(only_code(text) if path.endswith((".c", ".h")) else text for path, text in texts.items()
-                         if not path.endswith(".md") and path != "tests/tidy/tidy.py" and not path.startswith("tests/bugs/"))
+                         if not path.endswith(".md") and path != "tests/tidy/tidy.py"
+                         and not path.startswith(("tests/bugs/", "docs/reference/")))
         self.words = set(re.findall(r"[A-Za-z_]\w*", code))
         self.calls = set(re.findall(r"\b([A-Za-z_]\w*)\s*(?:\)\s*)?\(", code))
         self.strings = set(re.findall(r"\"([a-z][\w-]*)\"", code))
@@ -387,7 +388,7 @@ class Names:
             # a word with an underscore or a dot, such as enum_value, struct x_y, table.member
             name = re.match(r"(?:struct |enum )?([A-Za-z]\w*(?:[._]\w+)+)(?![\w.(-])", text)
             for word in name.group(1).split(".") if name and name.group(1) not in self.basenames else ():
-                if not self.has_word(word):
+                if not word.isdigit() and not self.has_word(word):
                     yield word
 
 

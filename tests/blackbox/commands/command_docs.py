@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """COMMAND DOCS is true: the calls that its arguments describe are accepted, and a parser knows no option that they lack."""
 
+import json
 import os
 import re
 import sys
@@ -8,7 +9,7 @@ from pathlib import Path
 from typing import Any, Iterator
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import SOURCE, Client, Node, RespError, check, labels, main  # noqa: E402
+from lib import SOURCE, Client, Node, RespError, check, labels, main, run  # noqa: E402
 from redis_peers import PEERS, Peer  # noqa: E402
 
 Doc = dict[bytes, Any]
@@ -27,14 +28,15 @@ FIXTURES = {
     "string": ["SET k 1"], "bitmap": ["SET k 1"], "generic": ["RPUSH k 1"], "hash": ["HSET k f 1"], "list": ["RPUSH k 1 1 1"],
     "set": ["SADD k f"], "sorted-set": ["ZADD k 1 f"], "geo": ["GEOADD k 1 1 f"], "hyperloglog": ["PFADD k f"], "bloom": ["BF.ADD k f"],
     "json": ["JSON.SET k $ [1]"], "stream": ["XADD k 1-0 f 1", "XGROUP CREATE k g 0"], "search": ["FT.CREATE i SCHEMA f NUMERIC SORTABLE"]}
-MALFORMED = re.compile(r"syntax|wrong number|unknown (argument|sub|option)|unrecognized|unsupported|expected an argument|bad arguments", re.I)
+MALFORMED = re.compile(r"(?i)syntax|wrong number|unknown (argument|sub|option)|unrecognized|unsupported|expected an arg|bad arguments")
 # A parser may know a word only to refuse it. The last two are errors about a value: JSON, or a query.
 REFUSED = re.compile(r"not support|not compatible|can only be used|only supported|expected ident|at offset")
 NONSENSE = "zzzz"
 VALUE_WORDS = {"true", "false", "null"}  # of JSON
-HIDDEN = (("bitop", "DIFF1"), ("zscan", "NOSCORES"), ("hsetex", "NX"), ("geosearch", "BYPOLYGON"), ("xclaim", "LASTID"), ("restore", "FREQ"),
-          ("zunion", "COUNT"), ("bucket|create", "MAX_KEYS"), ("command|list", "MODULE"), ("ft.create", "NOHL"), ("ft.create", "NOSTEM"),
-          ("ft.create", "EF_RUNTIME"), ("ft.search", "GEOFILTER"), ("ft.aggregate", "ADDSCORES"), ("ft.cursor|read", "MAXIDLE"))
+HIDDEN = (("bitop", "DIFF1"), ("zscan", "NOSCORES"), ("hsetex", "NX"), ("geosearch", "BYPOLYGON"), ("xclaim", "LASTID"),
+          ("restore", "FREQ"), ("zunion", "COUNT"), ("bucket|create", "MAX_KEYS"), ("command|list", "MODULE"), ("ft.create", "NOHL"),
+          ("ft.create", "NOSTEM"), ("ft.create", "EF_RUNTIME"), ("ft.search", "GEOFILTER"), ("ft.aggregate", "ADDSCORES"),
+          ("ft.cursor|read", "MAXIDLE"))
 
 
 def all_docs(client: Client) -> dict[str, Doc]:
@@ -83,6 +85,13 @@ def test_arguments_have_the_form_of_redis() -> None:
             check(re.fullmatch(rb"[A-Z0-9_.*$=~-]+", parent.get(b"token", b"X")), name, parent)
 
 
+def test_the_reply_is_not_too_deep_for_json() -> None:
+    with Node(args=NODE) as node:
+        lines = b'HELLO 3\nCOMMAND DOCS\nEVAL "return {map={a={map={[1]={2}}}}}" 0\n'
+        _, docs, mixed = map(json.loads, run("cli", "--json", "--node", node.resp_port, stdin=lines).out.splitlines())
+    check(docs["ft.aggregate"]["arguments"][0]["name"] == "index-name" and mixed == {"a": [[1, [2]]]}, mixed)
+
+
 def sequences(arguments: list[Doc]) -> list[list[str]]:
     """The shortest call comes first. Each further one has one more option, or another alternative."""
     forms = [forms_of(argument) for argument in arguments]
@@ -108,10 +117,11 @@ def with_counts(call: list[str]) -> list[str]:
     line = re.sub(r"(FLAT|HNSW) 1 (.*)", lambda found: f"HNSW {len(found[2].split())} {found[2]}", line)
     line = re.sub(r"(RETURN|LOAD|SORTBY|PARAMS|STOPWORDS|GROUPBY) 1\b((?:(?! REDUCE| MAX| SCHEMA).)*)",
                   lambda found: f"{found[1]} {len(found[2].split())}{found[2]}", line)
-    line = re.sub(r"(REDUCE (?:COUNT|FIRST_VALUE)) 1 (BY .*)", lambda found: f"REDUCE FIRST_VALUE {len(found[2].split()) + 1} @f {found[2]}", line)
-    for old, new in ((r"REDUCE COUNT 1( @?1)?", "REDUCE COUNT 0"), (r"(QUANTILE|RANDOM_SAMPLE) 1", r"\1 2 @f 1"), (r"(REDUCE \w+ 1)$", r"\1 @f"),
-                     (r"BYPOLYGON 1 1 1", "BYPOLYGON 3 1 1 2 2 3 1"), (r"(MAXLEN|MINID) 1 LIMIT", r"\1 ~ 1 LIMIT"),
-                     (r"^(zrange(store)? .*) LIMIT", r"\1 BYSCORE LIMIT")):
+    line = re.sub(r"(REDUCE (?:COUNT|FIRST_VALUE)) 1 (BY .*)",
+                  lambda found: f"REDUCE FIRST_VALUE {len(found[2].split()) + 1} @f {found[2]}", line)
+    for old, new in ((r"REDUCE COUNT 1( @?1)?", "REDUCE COUNT 0"), (r"(QUANTILE|RANDOM_SAMPLE) 1", r"\1 2 @f 1"),
+                     (r"(REDUCE \w+ 1)$", r"\1 @f"), (r"BYPOLYGON 1 1 1", "BYPOLYGON 3 1 1 2 2 3 1"),
+                     (r"(MAXLEN|MINID) 1 LIMIT", r"\1 ~ 1 LIMIT"), (r"^(zrange(store)? .*) LIMIT", r"\1 BYSCORE LIMIT")):
         line = re.sub(old, new, line)
     return line.split()
 

@@ -70,7 +70,7 @@ def faults(site: Path) -> Iterator[str]:
                 yield f"{path.name} links to the missing {address}"
             elif parts.fragment and unquote(parts.fragment) not in pages[target].ids:
                 yield f"{path.name} links to the missing anchor {address}"
-        yield from (f"{path.name} shows Markdown: {page.prose[found.start():found.end() + 40]}" for found in UNRENDERED.finditer(page.prose))
+        yield from (f"{path.name} shows Markdown: {page.prose[found.start():][:50]}" for found in UNRENDERED.finditer(page.prose))
     for path in site.rglob("*"):
         if path.suffix in (".css", ".svg") and re.search(r"""(url\(|@import |href=)["']?(https?:)?//""", path.read_text()):
             yield f"{path.name} loads something from outside"
@@ -101,7 +101,8 @@ def test_search_finds_commands_and_settings() -> None:
         skip("there is no Chromium")
     site = built_site()
     with Browser() as browser:
-        for query, place in (("get", "strings.html#get"), ("JSON.SET", "json.html#jsonset"), ("bucket create", "buckets.html#bucket-create"),
+        for query, place in (("get", "strings.html#get"), ("JSON.SET", "json.html#jsonset"),
+                             ("bucket create", "buckets.html#bucket-create"),
                              ("--log-bytes", "settings.html#log-bytes"), ("DURAMEN_CLIENT_MEMORY", "settings.html#client-memory"),
                              ("drain", "cli.html#duramen-drain"), ("bypolygon", "geo.html#geosearch")):
             browser.open(f"{site.as_uri()}/search.html?q={quote(query)}")
@@ -115,7 +116,8 @@ def test_search_finds_commands_and_settings() -> None:
         for page in "index.html", "reference/settings.html", "reference/search.html":
             browser.open(f"{site.as_uri()}/{page}")
             check(browser.run("document.documentElement.scrollWidth <= 390"), "is wider than a phone", page)
-        check(browser.complaints() == [] and all(url.startswith((site.as_uri(), "data:")) for url in browser.requests()), browser.requests())
+        check(browser.complaints() == [], browser.complaints())
+        check(all(url.startswith((site.as_uri(), "data:")) for url in browser.requests()), browser.requests())
 
 
 if __name__ == "__main__":
