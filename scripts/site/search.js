@@ -21,7 +21,7 @@ function score(/** @type {typeof entries[0]} */ section, /** @type {string[]} */
   if (!words.every((word) => title.includes(word) || text.includes(word))) return 0;
   const mentions = Math.min(text.split(words.join(' ')).length, 5);
   const weight = /^(decisions|formats|CHANGELOG)/.test(section.location) ? 0.5 : 1;
-  const named = title === name || title === `duramen ${name}` ? 100 + section.location.startsWith('reference/') * 100 : 0;
+  const named = (title === name ? 200 : title === `duramen ${name}` ? 150 : 0) * (section.location.startsWith('reference/') ? 1 : 0.5);
   return weight * (named + 10 * words.filter((word) => title.includes(word)).length + mentions);
 }
 
