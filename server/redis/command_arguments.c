@@ -1,7 +1,6 @@
 #include "server/redis/command_arguments.h"
 
 #include <ctype.h>
-#include <stdio.h>
 
 #include "base/option.h"
 #include "base/text.h"
@@ -119,15 +118,17 @@ static void append_word(char name[NAME_SIZE], struct bytes syntax)
     static const char *const symbol_names[] = {"asterisk", "dollar", "equal", "tilde"};
     while (syntax.at[0] == '[' || syntax.at[0] == '(')
         syntax = bytes_skip(syntax, 1);
-    if (name[0] != '\0') text_append(name, NAME_SIZE, "-");
     const char *symbol = strchr(symbols, syntax.at[0]);
-    if (symbol != NULL) text_append(name, NAME_SIZE, "%s", symbol_names[symbol - symbols]);
-    for (size_t i = 0; symbol == NULL && i < syntax.size; i++) {
-        bool joins =
-            strchr("-_.", syntax.at[i]) != NULL && i + 1 < syntax.size && isalnum(syntax.at[i + 1]);
-        if (!joins && !isalnum(syntax.at[i])) break;
-        text_append(name, NAME_SIZE, "%c", joins ? '-' : tolower(syntax.at[i]));
+    if (symbol != NULL) syntax = bytes_of_text(symbol_names[symbol - symbols]);
+    size_t size = strlen(name);
+    if (size > 0) name[size++] = '-';
+    for (size_t i = 0; i < syntax.size; i++) {
+        bool joins = !isalnum(syntax.at[i]);
+        if (joins && (strchr("-_.", syntax.at[i]) == NULL || syntax.at[i + 1] == '.')) break;
+        ASSERT(size + 2 < NAME_SIZE);
+        name[size++] = (char)(joins ? '-' : tolower(syntax.at[i]));
     }
+    name[size] = '\0';
 }
 
 /* A value has its own name, and a group that of its token or of its first parts. If an earlier sibling has that name,
