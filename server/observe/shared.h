@@ -7,13 +7,20 @@
 /* What the members tell each other so that each describes the same Redis: the settings that act where a command runs,
  * the counts of expiry and eviction, and pauses of expiry. Nothing is stored. All need LEVEL_ONE_REDIS. */
 
+/* Returns whether CONFIG SET changes the setting of that name on all members. */
+bool shared_has_setting(const char *name);
 /* CONFIG SET has written this field of the server. Returns whether its setting applies to all members, which are then
  * told. */
 bool shared_note_setting(struct server *server, const void *field);
 /* Replies OK when all live members have this node's settings, or after a second. */
 void shared_reply_ok(struct call *call);
 
-enum shared_count { SHARED_EXPIRED_KEYS, SHARED_EXPIRED_FIELDS, SHARED_EVICTED_KEYS, SHARED_COUNTS };
+enum shared_count {
+    SHARED_EXPIRED_KEYS,
+    SHARED_EXPIRED_FIELDS,
+    SHARED_EVICTED_KEYS,
+    SHARED_COUNTS
+};
 
 /* Returns the count of the whole cluster since this node started, or since shared_reset_counts(). */
 uint64_t shared_count(const struct server *server, enum shared_count which);

@@ -318,17 +318,20 @@ static void run_client_kill(struct call *call)
 }
 
 #define FILTERS                                                                                    \
-    "[ID id...] [TYPE type] [USER user] [ADDR address] [LADDR address] [IP ip] [DB bucket] "       \
-    "[NAME name] [LIB-NAME name] [LIB-VER version] [FLAGS flags] [CAPA capa] [MAXAGE seconds] "    \
-    "[IDLE seconds] [SKIPME (YES|NO)] [not-filter value]..."
+    "[ID client-id...] [TYPE (NORMAL|PUBSUB|MASTER|PRIMARY|REPLICA|SLAVE)] [USER user] "           \
+    "[ADDR address] [LADDR address] [IP ip] "                                                      \
+    "[DB bucket] [NAME name] [LIB-NAME library] [LIB-VER version] [FLAGS flags] "                  \
+    "[CAPA capabilities] [MAXAGE seconds] [IDLE seconds] [SKIPME (YES|NO)] [NOT-ID client-id...] " \
+    "[(NOT-TYPE|NOT-USER|NOT-ADDR|NOT-LADDR|NOT-IP|NOT-DB|NOT-NAME|NOT-LIB-NAME|NOT-LIB-VER|"      \
+    "NOT-FLAGS|NOT-CAPA) value]..."
 
 const struct command commands_client_list[] = {
     {"client|info", 2, COMMAND_LOADING, NO_KEYS, run_client_info, "", "6.2.0", "O(1)",
-        "Returns information about the current client connection."},
+        "Describe this connection"},
     {"client|kill", -3, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_kill,
         "address|" FILTERS, "2.4.0", "O(N) where N is the number of client connections",
-        "Kill the connection of a client"},
+        "Close connections of this node"},
     {"client|list", -2, COMMAND_ADMIN | COMMAND_LOADING, NO_KEYS, run_client_list, FILTERS, "2.4.0",
-        "O(N) where N is the number of client connections", "Get the list of client connections"},
+        "O(N) where N is the number of client connections", "List the connections of this node"},
     {.name = NULL},
 };
