@@ -120,7 +120,7 @@ static int backup_to_file(struct backup_input *input, const char *path)
     if (!made) return CLI_FAILED;
     char *absolute = realpath(path, NULL);
     int code = backup_finish(
-        input, absolute != NULL ? absolute : path, input->operator.out, &info, NULL, NULL);
+        input, absolute != NULL ? absolute : path, input->operator.out, &info, NULL, NULL, 0);
     free(absolute);
     return code;
 }

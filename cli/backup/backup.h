@@ -84,9 +84,9 @@ void backup_start_after(
     const struct backup_input *input, const char *path, struct shell *shell_out);
 /* Runs --after and, if that succeeds, reports the success to the cluster. Prints the result, which calls the file
  * `name`. `removed` has the paths of the old backups that were removed, and `kept` of those kept because of a drop in
- * size; both may be NULL. Returns the exit code. */
+ * size; both may be NULL. `oldest_ms` is the time of the directory's oldest backup, or 0. Returns the exit code. */
 int backup_finish(struct backup_input *input, const char *path, const char *name,
-    const struct backup_info *info, json_t *removed, json_t *kept);
+    const struct backup_info *info, json_t *removed, json_t *kept, int64_t oldest_ms);
 
 /* ---- backup_series.c: --dir ---- */
 
@@ -119,9 +119,10 @@ void backup_series_choose_node(struct series *series);
 /* ---- retention.c: --keep and --retain ---- */
 
 /* Removes old backups of the series' cluster, and their log. `fresh` is the backup that was just made, or NULL. Appends
- * paths to the two arrays, as backup_finish() takes them. False: an error was printed. */
+ * paths to the two arrays, as backup_finish() takes them. With --keep or --retain, sets *oldest_ms_out to the time of
+ * the backup from which on all stay. False: an error was printed. */
 bool backup_remove_old(const struct series *series, const char *dir,
-    const struct backup_name *fresh, json_t *removed, json_t *kept);
+    const struct backup_name *fresh, json_t *removed, json_t *kept, int64_t *oldest_ms_out);
 
 /* ---- continuous.c: runs until a signal comes, and returns the exit code ---- */
 

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/text.h"
 #include "cli/backup/backup.h"
 #include "cli/backup/salvage.h"
 
@@ -26,17 +27,23 @@ static bool run_command(const struct backup_input *input, const char *path, stru
 }
 
 /* The backup is good whether or not the cluster takes note of it. */
-static bool record_success(struct operator_input *input, const struct backup_info *info)
+static bool record_success(
+    struct operator_input *input, const struct backup_info *info, int64_t oldest_ms)
 {
     enum { WITHIN_MS = 10000, TIMES = 3 };
-    char path[80];
-    snprintf(path, sizeof path, "/backup/verified?cluster=%s", info->cluster_id);
     for (int time = 1;; time++) {
+        char path[128];
+        snprintf(path, sizeof path, "/backup/verified?cluster=%s", info->cluster_id);
+        if (oldest_ms > 0) text_append(path, sizeof path, "&oldest_ms=%lld", (long long)oldest_ms);
         struct client_request request = {.path = path, .post = true, .within_ms = WITHIN_MS};
         enum err err = operator_try(input, &request);
         buffer_deinit(&request.answer);
         if (err == OK) return true;
         if (request.status == 404) return false; /* an older node, which shows no such time */
+        if (request.status == 400 && oldest_ms > 0) { /* a node before 0.10.0 */
+            oldest_ms = 0;
+            continue;
+        }
         if (request.status >= 500 && time < TIMES) continue; /* an election */
         cli_complain("the backup is good, but /status and /metrics will not show its time: %s",
             request.detail);
@@ -68,7 +75,7 @@ static int print_json(
 }
 
 int backup_finish(struct backup_input *input, const char *path, const char *name,
-    const struct backup_info *info, json_t *removed, json_t *kept)
+    const struct backup_info *info, json_t *removed, json_t *kept, int64_t oldest_ms)
 {
     struct shell shell;
     if (!output_json()) print_text(name, info, removed);
@@ -81,7 +88,7 @@ int backup_finish(struct backup_input *input, const char *path, const char *name
     }
     /* what one node has by itself may be old */
     bool recorded = !input->operator.local && !input->operator.salvage &&
-        record_success(&input->operator, info);
+        record_success(&input->operator, info, oldest_ms);
     int code = output_json() ? print_json(name, info, removed, kept, recorded) : CLI_DONE;
     fflush(stdout);
     return code;

@@ -309,7 +309,7 @@ static bool make_room(struct round *round)
         }
         json_decref(status);
     }
-    (void)backup_remove_old(series, round->dir, NULL, round->removed, round->kept);
+    (void)backup_remove_old(series, round->dir, NULL, round->removed, round->kept, &(int64_t){0});
     JSON_EACH (round->removed, path) {
         fprintf(stderr, "%s was removed to free space\n", json_string_value(path));
     }
@@ -332,6 +332,15 @@ static bool try_backup(struct round *round)
     return made;
 }
 
+static int64_t oldest_listed_ms(const struct round *round)
+{
+    for (size_t i = round->older.names.count; i-- > 0;) {
+        const struct backup_name *name = &round->older.names.at[i];
+        if (backup_name_is_of(name, round->info.cluster_id)) return name->time_ms;
+    }
+    return round->name.time_ms;
+}
+
 int backup_series_round(struct series *series, struct round_result *result)
 {
     struct round round;
@@ -342,9 +351,11 @@ int backup_series_round(struct series *series, struct round_result *result)
         result->name = round.name;
         result->is_made = true;
         series->has_restarted = false;
-        bool removed = backup_remove_old(series, round.dir, &round.name, round.removed, round.kept);
+        int64_t oldest_ms = oldest_listed_ms(&round);
+        bool removed = backup_remove_old(
+            series, round.dir, &round.name, round.removed, round.kept, &oldest_ms);
         code = backup_finish(
-            round.input, round.path, round.path, &round.info, round.removed, round.kept);
+            round.input, round.path, round.path, &round.info, round.removed, round.kept, oldest_ms);
         result->is_finished = code == CLI_DONE;
         if (!removed) code = CLI_FAILED;
     }

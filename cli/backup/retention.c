@@ -329,7 +329,7 @@ static bool remove_log(struct retention *self)
 }
 
 bool backup_remove_old(const struct series *series, const char *dir,
-    const struct backup_name *fresh, json_t *removed, json_t *kept)
+    const struct backup_name *fresh, json_t *removed, json_t *kept, int64_t *oldest_ms_out)
 {
     if (series->input->keep == 0 && series->input->retain_ms == 0) return true;
     struct retention self = {.series = series};
@@ -343,6 +343,7 @@ bool backup_remove_old(const struct series *series, const char *dir,
         done = self.drops != NULL && self.fates != NULL ? find_due(&self, fresh, kept)
                                                         : cli_complain("out of memory");
     }
+    if (done && self.fates != NULL) *oldest_ms_out = chain->own.names.at[self.oldest].time_ms;
     bool log_done = true;
     if (done && self.has_enough) {
         done = remove_backups(&self, removed);

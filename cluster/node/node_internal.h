@@ -358,7 +358,7 @@ struct node_membership {
     uint64_t newest; /* like `version`, but it also counts what was left out */
     bool alone;
     /* last_backup.c */
-    int64_t last_backup_ms, restorable_ms;
+    int64_t last_backup_ms, oldest_backup_ms, restorable_ms;
     bool backup_reads_pages;
     /* table_copy.c */
     uint16_t informed[INFORMED_MAX]; /* members that shall have a replica of range 0 */

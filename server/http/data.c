@@ -377,9 +377,15 @@ void request_change_moves(struct request *request)
 
 void request_record_backup(struct request *request)
 {
-    struct parameter parameters[] = {{.name = "cluster"}, {.name = "log_age_ms"}};
-    uint64_t age_ms = 0;
-    bool valid = request_query(request, parameters, 2) == OK;
+    struct parameter parameters[] = {
+        {.name = "cluster"}, {.name = "log_age_ms"}, {.name = "oldest_ms"}};
+    uint64_t age_ms = 0, oldest_ms = 0;
+    bool valid = request_query(request, parameters, 3) == OK &&
+        !(parameters[1].found && parameters[2].found) &&
+        parameter_number(&parameters[2], 1, INT64_MAX, &oldest_ms);
+    if (oldest_ms != 0)
+        snprintf(request->code, sizeof request->code, BACKUP_OLDEST "%llu",
+            (unsigned long long)oldest_ms);
     bool retires = valid && parameter_is(&parameters[1], BACKUP_RETIRED);
     valid = valid && (retires || parameter_number(&parameters[1], 0, UINT32_MAX, &age_ms));
     bool reads_pages = node_level(request->http->server->node) >= LEVEL_LARGE &&
@@ -390,8 +396,8 @@ void request_record_backup(struct request *request)
     }
     if (retires) snprintf(request->code, sizeof request->code, BACKUP_RETIRED);
     if (!valid)
-        request_fail(
-            request, 400, "bad_query", "this takes ?cluster=ID and log_age_ms=N, and nothing else");
+        request_fail(request, 400, "bad_query",
+            "this takes ?cluster=ID, and either log_age_ms=N or oldest_ms=N");
     else if (parameters[0].found &&
         !parameter_is(&parameters[0], node_cluster_id(request->http->server->node)))
         request_fail(request, 409, "refused", "the backup is of another cluster");

@@ -401,6 +401,8 @@ void report_status_members(struct server *server, struct json_writer *json)
     status_moves(json, server);
     int64_t backup_ms = node_last_backup_ms(server->node);
     json_put_uint_or_null(json, "last_backup_ms", backup_ms > 0, (uint64_t)backup_ms);
+    int64_t oldest_ms = node_oldest_backup_ms(server->node);
+    json_put_uint_or_null(json, "oldest_backup_ms", oldest_ms > 0, (uint64_t)oldest_ms);
     int64_t age_ms = node_restorable_age_ms(server->node);
     if (age_ms >= 0) json_put_uint(json, "backup_restorable_age_ms", (uint64_t)age_ms);
     status_migration(json, server);

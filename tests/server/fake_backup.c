@@ -102,6 +102,12 @@ int64_t node_last_backup_ms(const struct node *node)
     return 0;
 }
 
+int64_t node_oldest_backup_ms(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
 bool node_backup_has_news(const struct node_backup *backup)
 {
     (void)backup;

@@ -58,6 +58,10 @@ void node_backups_postpone(struct node *node, uint16_t member, uint64_t ns);
 
 /* When the cluster was last told that a backup of it is verified (NODE_BACKUP_VERIFIED), ms since 1970; 0: never. */
 int64_t node_last_backup_ms(const struct node *node);
+/* The time of the oldest backup in the directory that was last backed up to; 0: not known. */
+int64_t node_oldest_backup_ms(const struct node *node);
+/* The argument of NODE_BACKUP_VERIFIED may be this prefix and that time. Older leaders record only the backup. */
+#define BACKUP_OLDEST "oldest="
 /* The age of the newest moment that a continuous backup has stored; -1: none has run, or it was retired. */
 int64_t node_restorable_age_ms(struct node *node);
 

@@ -6,8 +6,11 @@
  * also after a restart. Programs that do not know the record pass over it, so it waits for no level.
  *
  * The time is that of the leader's clock when it is told, and replaces whatever was there: no caller chooses it, and a
- * clock that was once ahead does not hide later failures. A second record has the newest moment of a continuous
- * backup, which reports its age. One more byte in that record says that the backup's command reads strings in pages. */
+ * clock that was once ahead does not hide later failures. The time of the oldest backup follows, which only the
+ * backup's command knows.
+ *
+ * A second record has the newest moment of a continuous backup, which reports its age. One more byte in that record
+ * says that the backup's command reads strings in pages. */
 
 static int64_t wall_ms(struct node *node)
 {
@@ -45,7 +48,12 @@ void last_backup_apply(struct node *node, struct bytes key, const struct bytes *
 {
     bool known = value != NULL && value->size >= sizeof(uint64_t);
     int64_t time_ms = known ? (int64_t)load_u64(value->at) : 0;
-    if (bytes_equal(key, bytes_of_text(META_BACKUP_KEY))) node->membership.last_backup_ms = time_ms;
+    if (bytes_equal(key, bytes_of_text(META_BACKUP_KEY))) {
+        bool has_oldest = known && value->size >= 2 * sizeof(uint64_t);
+        node->membership.last_backup_ms = time_ms;
+        node->membership.oldest_backup_ms =
+            has_oldest ? (int64_t)load_u64(value->at + sizeof(uint64_t)) : 0;
+    }
     if (!bytes_equal(key, bytes_of_text(META_RESTORABLE_KEY))) return;
     node->membership.backup_reads_pages = known && value->size > sizeof(uint64_t);
     note_restorable(node, time_ms);
@@ -58,7 +66,10 @@ ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *
     struct bytes number = bytes_of_text(age);
     bool reads_pages = text_take_prefix(&number, BACKUP_READS_PAGES);
     bool is_of_log = retires || bytes_decimal(number, UINT32_MAX, &age_ms);
-    size_t size = sizeof(uint64_t) + reads_pages;
+    uint64_t oldest_ms = (uint64_t)node->membership.oldest_backup_ms;
+    if (text_take_prefix(&number, BACKUP_OLDEST))
+        (void)bytes_decimal(number, INT64_MAX, &oldest_ms);
+    size_t size = sizeof(uint64_t) + (is_of_log ? reads_pages : sizeof oldest_ms);
     ticket_t ticket = 0;
     enum err err = node_admit(node, size);
     if (err == OK) {
@@ -68,6 +79,7 @@ ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *
         if (at == NULL) err = ERR_NOMEM;
         if (at != NULL) store_u64(at, retires ? 0 : (uint64_t)wall_ms(node) - age_ms);
         if (at != NULL && reads_pages) at[sizeof(uint64_t)] = 1;
+        if (at != NULL && !is_of_log) store_u64(at + sizeof(uint64_t), oldest_ms);
         ticket = node_txn_end(node, err == OK);
     }
     if (err == OK) {
@@ -83,6 +95,11 @@ ticket_t last_backup_execute(struct node *node, const char *age, struct buffer *
 int64_t node_last_backup_ms(const struct node *node)
 {
     return node->membership.last_backup_ms;
+}
+
+int64_t node_oldest_backup_ms(const struct node *node)
+{
+    return node->membership.oldest_backup_ms;
 }
 
 int64_t node_restorable_age_ms(struct node *node)
