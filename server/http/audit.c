@@ -17,8 +17,12 @@ static bool is_audited(const struct request *request)
     if (strcmp(path, "/restore/") == 0)
         return query.size > 0 && memmem(query.at, query.size, "step=", 5) != NULL;
     bool of_bucket = path[0] == '\0';
+    /* the dashboard's actions in directory buckets */
+    bool of_browser = request->head->origin.at != NULL &&
+        (strcmp(path, "/own/") == 0 || strcmp(path, "/kv/") == 0);
     return request_changes_state(request) &&
-        (of_bucket || bytes_have_prefix(bytes_of_text(path), bytes_of_text("/admin/")));
+        (of_bucket || of_browser ||
+            bytes_have_prefix(bytes_of_text(path), bytes_of_text("/admin/")));
 }
 
 static void describe(const struct request *request, struct buffer *text)

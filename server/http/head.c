@@ -17,6 +17,8 @@ static const struct route routes[] = {
     {"/kv", ANYWHERE, TAIL_NONE, READ, request_list_keys, ROUTE_COUNTED, 0, {.read = "scan"}},
     {"/txn", ANYWHERE, TAIL_NONE, "POST", request_run_txn, ROUTE_POSTS, 0,
         {.write = NEEDS_NO_MORE}},
+    {"/resp", ANYWHERE, TAIL_NONE, "POST", request_run_pipeline, ROUTE_POSTS, 0,
+        {.write = NEEDS_NO_MORE}},
     {"/watch", ANYWHERE, TAIL_NONE, "GET", request_run_watch, ROUTE_STREAMS, 0,
         {.read = "duramen.watch"}},
     {"/route/", ANYWHERE, TAIL_KEY, READ, request_tell_way, 0, 0, {.read = "cluster|keyslot"}},

@@ -88,6 +88,14 @@ struct commands {
     bool submitting, submitted, answered, writes;
 };
 
+/* State of server/http/pipeline.c. */
+struct pipeline_request {
+    size_t offset; /* of the next command in the body */
+    uint64_t version; /* of the key that the first command has watched */
+    bool has_begun;
+    bool has_written; /* a command that has its reply may have changed something */
+};
+
 /* Called when all server-sent events so far have been sent. It may put more events or end them; if it does neither, it
  * is called again after connection_wake(). */
 typedef void events_more_fn(struct request *request);
@@ -145,6 +153,7 @@ struct request {
     struct node_request remote;
     struct commands commands;
     struct txn *txn; /* state of server/http/txn.c */
+    struct pipeline_request pipeline;
     struct operation operation;
     bool users_restored; /* state of server/http/restore.c */
     bool compares; /* likewise: the step verifies entries or bucket settings instead of writing */
@@ -518,6 +527,9 @@ void request_run_own(struct request *request);
 void request_show_directory(struct request *request);
 /* For shutdown: refuses a request that waits for a lease. */
 void request_stop_waiting(struct request *request);
+
+/* server/http/pipeline.c */
+void request_run_pipeline(struct request *request);
 
 /* server/http/txn.c */
 void request_run_txn(struct request *request);

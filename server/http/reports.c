@@ -58,10 +58,24 @@ void request_show_history(struct request *request)
     request->outcome = err == OK ? outcome_page(request) : outcome_err(err);
 }
 
+static void on_activity(struct op_client *client)
+{
+    struct request *request = request_of_client(client);
+    request->outcome = outcome_page(request);
+    request_retry(request);
+}
+
 void request_show_activity(struct request *request)
 {
-    enum err err = report_activity(request->http->server, request_client(request), &request->value);
-    request->outcome = err == OK ? outcome_page(request) : outcome_err(err);
+    struct server *server = request->http->server;
+    struct op_client *client = request_client(request);
+    struct parameter nodes = {.name = "nodes"};
+    /* earlier releases ignore any query */
+    bool of_all = request_query(request, &nodes, 1) == OK && parameter_is(&nodes, "all");
+    enum err err = of_all ? activity_poll(server, client, &request->value, on_activity)
+                          : report_activity(server, activity_lists_for(client), &request->value);
+    if (err != OK) request->outcome = outcome_err(err);
+    if (err == OK && !of_all) request->outcome = outcome_page(request);
 }
 
 void request_show_live(struct request *request)

@@ -101,6 +101,8 @@ void request_run(struct request *request)
     if (request->outcome.status == 0) request->route->run(request);
     if (request->outcome.status == 0 || request->waits_for_ticket) return;
     if (connection_of(request)->phase != PHASE_RUN) return; /* it has answered itself */
+    if (request->pipeline.has_written && request->outcome.status != 200)
+        request->outcome = outcome_error(NODE_UNKNOWN, true);
     end_commands(request);
     request_count_bytes(request);
     request_answer(request);

@@ -1,6 +1,7 @@
 #ifndef SERVER_OBSERVE_ACTIVITY_H
 #define SERVER_OBSERVE_ACTIVITY_H
 
+#include "base/codec.h"
 #include "server/core/server.h"
 #include "server/observe/hitters.h"
 
@@ -53,8 +54,21 @@ static inline void activity_ran(
     if (spent_ns > time->longest_ns) time->longest_ns = spent_ns;
 }
 
-/* server/observe/activity_report.c: as one line of JSON, with null for what the client may not see. */
-enum err report_activity(
-    struct server *server, const struct op_client *client, struct buffer *out) MUST_CHECK;
+/* ---- server/observe/activity_report.c ---- */
+
+/* Returns a bit for each list of the report that the client may see. */
+uint8_t activity_lists_for(const struct op_client *client);
+/* Appends one line of JSON, with null in place of the other lists. */
+enum err report_activity(struct server *server, uint8_t visible, struct buffer *out) MUST_CHECK;
+
+/* ---- server/observe/activity_poll.c ---- */
+
+/* Appends {"nodes":[...]} with the report of each member that answers within a second. done() is called in a later
+ * turn, unless the client closes first; `out` must last until then. ERR_NOMEM. */
+enum err activity_poll(struct server *server, struct op_client *client, struct buffer *out,
+    void (*done)(struct op_client *client)) MUST_CHECK;
+/* Takes a message of another member, whose type is SHARED_ACTIVITY or higher. */
+void activity_receive(
+    struct server *server, uint16_t from, uint8_t type, struct codec_reader *reader);
 
 #endif

@@ -202,14 +202,25 @@ static bool may_run(const struct op_client *client, const char *name)
         rights_judge(client->host->node, client->user->acl, &attempt, &refusal);
 }
 
-enum err report_activity(struct server *server, const struct op_client *client, struct buffer *out)
+/* Members send each other a bit for each of these, so a new list goes at the end. */
+static const struct {
+    const char *name, *needs; /* the command that shows the same */
+    void (*list)(const struct report *report);
+} lists[] = {{"slow", "slowlog|get", list_slow}, {"commands", NULL, list_commands},
+    {"ranges", NULL, list_ranges}, {"keys", "monitor", list_keys},
+    {"clients", "client|list", list_clients}, {"threads", NULL, list_threads}};
+
+uint8_t activity_lists_for(const struct op_client *client)
 {
-    static const struct {
-        const char *name, *needs; /* the command that shows the same */
-        void (*list)(const struct report *report);
-    } lists[] = {{"slow", "slowlog|get", list_slow}, {"commands", NULL, list_commands},
-        {"ranges", NULL, list_ranges}, {"keys", "monitor", list_keys},
-        {"clients", "client|list", list_clients}, {"threads", NULL, list_threads}};
+    uint8_t visible = 0;
+    for (size_t i = 0; i < COUNT_OF(lists); i++) {
+        if (lists[i].needs == NULL || may_run(client, lists[i].needs)) visible |= (uint8_t)(1 << i);
+    }
+    return visible;
+}
+
+enum err report_activity(struct server *server, uint8_t visible, struct buffer *out)
+{
     TRY(activity_open(server));
     const struct activity *activity = server->activity;
     uint64_t began_ns = activity->asked_ns, commands = 0;
@@ -227,7 +238,7 @@ enum err report_activity(struct server *server, const struct op_client *client, 
     json_put_real(&json, "commands_per_second", (double)commands / report.seconds, 1);
     json_put_uint_or_null(&json, "slow_threshold_us", logs_slow, server->config.slowlog_us);
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
-        if (lists[i].needs != NULL && !may_run(client, lists[i].needs)) {
+        if ((visible & 1 << i) == 0) {
             json_put_null(&json, lists[i].name);
             continue;
         }

@@ -457,7 +457,7 @@ static enum err info_document(
     struct server *server, const struct op_client *client, bool status, struct buffer *out)
 {
     buffer_printf(out, status ? "# Status\r\nstatus:" : "# Activity\r\nactivity:");
-    TRY(status ? report_status(server, out) : report_activity(server, client, out));
+    TRY(status ? report_status(server, out) : report_activity(server, activity_lists_for(client), out));
     out->size--; /* an INFO field ends with CR LF, not with the document's newline */
     return buffer_printf(out, "\r\n");
 }

@@ -7,6 +7,7 @@
 #include "cluster/node/level.h"
 #include "exec/call/waiter.h"
 #include "modules/quota/quota.h"
+#include "server/observe/activity.h"
 #include "server/observe/settings.h"
 
 /* Each setting has the version of its last CONFIG SET, and the newest wins. A node sends all its settings to each live
@@ -246,12 +247,15 @@ void shared_reset_counts(struct server *server)
         shared_of(server)->added[i] = -own_count(server, i);
 }
 
-static void tell_others(struct server *server, struct bytes message)
+uint32_t shared_tell_others(struct server *server, struct bytes message)
 {
+    uint32_t told = 0;
     for (uint32_t number = 1; has_others(server) && number <= node_joined(server->node); number++) {
-        if (is_live_other(server->node, number))
-            node_tell(server->node, (uint16_t)number, message, bytes_of("", 0));
+        if (!is_live_other(server->node, number)) continue;
+        node_tell(server->node, (uint16_t)number, message, bytes_of("", 0));
+        told++;
     }
+    return told;
 }
 
 static void tell_counts(struct server *server)
@@ -264,7 +268,7 @@ static void tell_counts(struct server *server)
         shared_of(server)->told[i] += more;
         has_news |= more != 0;
     }
-    if (has_news) tell_others(server, bytes_of(body, sizeof body));
+    if (has_news) (void)shared_tell_others(server, bytes_of(body, sizeof body));
 }
 
 /* Expiry is held until the last of the members' pauses ends. */
@@ -290,7 +294,7 @@ void shared_hold_expiry(struct server *server)
     codec_put_u8(&body, SHARED_WORD);
     codec_put_u8(&body, HOLD);
     codec_put_u64(&body, ns);
-    tell_others(server, buffer_view(&body));
+    (void)shared_tell_others(server, buffer_view(&body));
     hold_expiry(server, node_number(server->node), ns);
 }
 
@@ -301,6 +305,10 @@ static void on_message(struct op_host *host, uint16_t from, struct bytes message
     struct server *server = host->ctx;
     struct codec_reader reader = {.rest = bytes_skip(message, 1)};
     uint8_t type = codec_get_u8(&reader);
+    if (type >= SHARED_ACTIVITY) {
+        activity_receive(server, from, type, &reader);
+        return;
+    }
     if (type == COUNTS) {
         for (size_t i = 0; i < SHARED_COUNTS; i++)
             shared_of(server)->added[i] += codec_get_u64(&reader);

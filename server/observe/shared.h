@@ -22,6 +22,11 @@ void shared_reset_counts(struct server *server);
  * clients of other nodes go on writing, so in a cluster that ends after a minute. */
 void shared_hold_expiry(struct server *server);
 
+/* The types of messages from this one on belong to server/observe/activity_poll.c. */
+enum { SHARED_ACTIVITY = 16 };
+/* Sends a message to each other member that is alive, and returns their number. */
+uint32_t shared_tell_others(struct server *server, struct bytes message);
+
 extern struct module shared_module;
 void shared_close(struct server *server);
 

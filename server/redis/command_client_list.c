@@ -243,11 +243,11 @@ static bool meets(const struct conditions *conditions, enum field field,
     }
 }
 
-/* `asking` is the client that has sent the filter. A session that is closing never matches. */
+/* `asking` is the session that has sent the filter, or NULL. A session that is closing never matches. */
 static bool matches(
     const struct filter *filter, const struct session *session, const struct session *asking)
 {
-    if (session->client.is_sentinel != asking->client.is_sentinel) return false;
+    if (session->client.is_sentinel != (asking != NULL && asking->client.is_sentinel)) return false;
     for (enum field field = FIELD_ID; field < FIELDS; field++) {
         if (filter->wanted.values[field] != NULL && !meets(&filter->wanted, field, session, asking))
             return false;
@@ -260,6 +260,12 @@ static bool matches(
 
 /* ---- commands ---- */
 
+/* NULL: the command has come over HTTP. */
+static const struct session *asking_session(const struct call *call)
+{
+    return call->client->door == &session_door ? call_session(call) : NULL;
+}
+
 static void run_client_info(struct call *call)
 {
     struct buffer text = {0};
@@ -270,7 +276,7 @@ static void run_client_info(struct call *call)
 /* Shows the oldest client first; with ID, shows the clients in the order of those ids. */
 static void run_client_list(struct call *call)
 {
-    const struct session *asking = call_session(call);
+    const struct session *asking = asking_session(call);
     struct filter filter = {0};
     struct buffer text = {0};
     if (!parse_filter(call, &filter)) return;
@@ -299,8 +305,8 @@ static void run_client_kill(struct call *call)
         if (!parse_filter(call, &filter)) return;
     }
     LIST_EACH (&call_server(call)->sessions, struct session, link, session) {
-        bool self = session == call_session(call);
-        if (!matches(&filter, session, call_session(call))) continue;
+        bool self = session == asking_session(call);
+        if (!matches(&filter, session, asking_session(call))) continue;
         killed++;
         if (self) {
             session->flags |= SESSION_CLOSE_AFTER;

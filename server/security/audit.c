@@ -10,6 +10,7 @@
 #include "base/hash.h"
 #include "base/json_writer.h"
 #include "base/rate.h"
+#include "base/text.h"
 #include "base/units.h"
 #include "cluster/node/membership/membership.h"
 #include "server/security/audit_sink.h"
@@ -32,13 +33,14 @@ struct audit {
     struct {
         uint64_t hash, until_ns;
     } repeated[SLOTS];
-    uint64_t untold[AUDIT_REFUSED + 1], omitted, tell_ns;
+    uint64_t untold[AUDIT_CHANGE], omitted, tell_ns;
     struct node_member *members; /* as they were last seen */
     uint32_t member_count, joined;
     struct bytes cause; /* of audit_blame() */
 };
 
-static const char *const kind_names[] = {"login", "login-failed", "refused", "change", "node"};
+static const char *const kind_names[] = {
+    "login", "login-failed", "refused", "command", "change", "node"};
 
 /* ---- lines ---- */
 
@@ -150,12 +152,18 @@ static void tell_omitted(struct server *server)
     struct audit *audit = server->audit;
     char counts[160];
     uint64_t lost = audit_sink_take_lost(&audit->sink), *untold = audit->untold;
-    if (lost + untold[AUDIT_LOGIN] + untold[AUDIT_LOGIN_FAILED] + untold[AUDIT_REFUSED] == 0)
-        return;
+    uint64_t all = lost;
+    for (size_t kind = 0; kind < AUDIT_CHANGE; kind++)
+        all += untold[kind];
+    if (all == 0) return;
     snprintf(counts, sizeof counts,
         "%llu logins, %llu failed logins, %llu refusals; %llu lines lost",
         (unsigned long long)untold[AUDIT_LOGIN], (unsigned long long)untold[AUDIT_LOGIN_FAILED],
         (unsigned long long)untold[AUDIT_REFUSED], (unsigned long long)lost);
+    if (untold[AUDIT_COMMAND] > 0) {
+        text_append(
+            counts, sizeof counts, "; %llu commands", (unsigned long long)untold[AUDIT_COMMAND]);
+    }
     write_own(server, "omitted", counts);
     memset(audit->untold, 0, sizeof audit->untold);
     audit->omitted += lost;

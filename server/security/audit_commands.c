@@ -7,7 +7,13 @@
 #include "modules/acl/users.h"
 #include "resp/reply.h"
 
-enum { ALL_WORDS = 1 << 20, WORD_MAX = 256 };
+enum {
+    ALL_WORDS = 1 << 20,
+    WORD_MAX = 256,
+    CONSOLE_WORDS_MAX = 8192 /* bytes; more than a line shows */
+};
+
+const char audit_console_name[] = "console";
 
 /* The commands that change users, settings, buckets and stored programs, remove all keys, or look over others'
  * shoulders; and how many of their words are written. What is refused as nonsense may be a password that lacks its
@@ -45,6 +51,7 @@ struct change {
     const struct op_client *client;
     struct user *user; /* held; the client may be another by the time of the answer */
     struct change *next;
+    enum audit_kind kind;
     struct buffer words;
     size_t size_unless_done;
     uint32_t position, commands; /* within its EXEC, and that EXEC's length; 0 commands: no EXEC */
@@ -89,18 +96,55 @@ static void put_word(struct buffer *words, struct bytes word)
     if (cut) buffer_printf(words, AUDIT_CUT);
 }
 
+static struct change *change_new(const struct call *call, enum audit_kind kind)
+{
+    struct change *change = calloc(1, sizeof *change);
+    if (change == NULL) return NULL;
+    change->kind = kind;
+    change->client = call->client;
+    change->user = user_hold(call->client->user);
+    return change;
+}
+
+/* The command's name, its keys and the bucket. A search for big keys asks for the size of millions, so a command that
+ * reads no more than a key's type, size or expiry gets no line. */
+static struct change *console_change_of(const struct call *call, uint16_t bucket,
+    const struct command *command, uint32_t argc, const struct bytes *argv)
+{
+    uint32_t skipped;
+    struct key_list keys;
+    const struct command *inner = command_inner(command, argc, argv, &skipped);
+    if (inner == NULL || command_has(inner, COMMAND_IN_MULTI)) return NULL;
+    bool writes = command_has(inner, COMMAND_WRITE);
+    bool has_keys = command_keys(command, argc, argv, &keys);
+    if (!writes && has_keys && keys.runs[0].access == ACCESS_METADATA) return NULL;
+    struct change *change = change_new(call, writes ? AUDIT_CHANGE : AUDIT_COMMAND);
+    if (change == NULL) return NULL;
+    put_word(&change->words, bytes_of_text(inner->name));
+    for (uint32_t i = 0; has_keys && i < keys.count && change->words.size < CONSOLE_WORDS_MAX; i++)
+        put_word(&change->words, key_list_at(&keys, i));
+    if (command_is_of_keys(inner)) {
+        put_word(&change->words, bytes_of_text("in bucket"));
+        put_word(&change->words, sight_bucket(call->node, bucket));
+    }
+    change->size_unless_done = change->words.size;
+    return change;
+}
+
 /* NULL: it is none, or there is no memory. */
 static struct change *change_of(const struct call *call, uint16_t bucket,
     const struct command *command, uint32_t argc, const struct bytes *argv)
 {
+    uint32_t given_argc = argc;
+    const struct bytes *given_argv = argv;
     const struct audited *row = row_of(command, &argc, &argv);
     if (row != NULL && strcmp(row->name, "acl|log") == 0 &&
         (argc < 3 || !argument_is(argv[2], "reset")))
-        return NULL;
-    struct change *change = row == NULL ? NULL : calloc(1, sizeof *change);
+        row = NULL;
+    if (row == NULL && call->client->name == audit_console_name && !call->in_script)
+        return console_change_of(call, bucket, command, given_argc, given_argv);
+    struct change *change = row == NULL ? NULL : change_new(call, AUDIT_CHANGE);
     if (change == NULL) return NULL;
-    change->client = call->client;
-    change->user = user_hold(call->client->user);
     for (uint32_t i = 0; i < argc && i < row->words; i++) {
         put_word(&change->words, redact_argument(row->name, argv, i, true));
         if (i < row->words_unless_done) change->size_unless_done = change->words.size;
@@ -157,7 +201,7 @@ static struct bytes result_in_exec(
 
 static void tell(struct server *server, const struct change *change, struct bytes result)
 {
-    struct audit_event event = {.kind = AUDIT_CHANGE,
+    struct audit_event event = {.kind = change->kind,
         .user = name_of(change->user),
         .address = change->client->address,
         .request = buffer_view(&change->words),

@@ -6,6 +6,9 @@
 
 /* Which commands the audit log records, and which of their arguments. Only while the audit log is on. */
 
+/* A client whose `name` points to this array is the console: all its commands get a line, with their keys. */
+extern const char audit_console_name[];
+
 /* As op_host.admitted: keeps the words of a change, or of those that an EXEC runs, until the client has its reply. */
 struct plan audit_admitted(void *ctx, const struct call *call);
 /* As op_host.needs_admission: the command, or the one that it wraps, gets a line. */

@@ -41,7 +41,7 @@ PATHS = ("/", "/kv", "/kv/{key}", "/txn", "/buckets", "/buckets/{bucket}", "/buc
          "/admin/member/remove", "/admin/member/replace", "/admin/leader/transfer", "/admin/move/pause",
          "/admin/reload",
          "/admin/move/resume", "/admin/move/limit", "/publish/{channel}", "/subscribe", "/watch", "/buckets/{bucket}/watch",
-         "/buckets/{bucket}/own")
+         "/buckets/{bucket}/own", "/resp", "/buckets/{bucket}/resp")
 
 
 def kind_of(value):
