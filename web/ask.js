@@ -1,7 +1,5 @@
 // Questions to the node that serves the page.
 
-/** @import { JsonBytes } from './types.js' */
-
 const PATIENCE_MS = 10000;
 
 // `status` is that of HTTP, 0 if there was no answer. The message is a sentence for the page.
@@ -13,32 +11,35 @@ export class Refusal extends Error {
   }
 }
 
-// The answer's JSON, null if it has none. Throws a Refusal.
-/** @param {string} path @param {RequestInit} [options] */
-export async function ask(path, options = {}) {
-  let answer, text;
-  try {
-    // with the origin: the page's own address may hold a password, and fetch() takes none
-    answer = await fetch(location.origin + path, { signal: AbortSignal.timeout(PATIENCE_MS), ...options });
-    text = await answer.text();
-  } catch {
-    throw new Refusal(0, 'the node does not answer');
-  }
-  if (answer.ok) return text === '' ? null : JSON.parse(text);
+/** @returns {never} */
+function silence() {
+  throw new Refusal(0, 'the node does not answer');
+}
+
+// Any error, as a sentence for the page.
+/** @param {Error & { status?: number }} error */
+export function sentenceOf({ status, message }) {
+  return (status === 403 ? 'Your user lacks a permission: ' + message : message.replace(/^./, (first) => first.toUpperCase())).replace(/\.?$/, '.');
+}
+
+// The node's answer, if it has succeeded. Throws a Refusal.
+/** @param {string} path @param {RequestInit} options */
+export async function request(path, options) {
+  // with the origin: the page's own address may hold a password, and fetch() takes none
+  const answer = await fetch(location.origin + path, options).catch(silence);
+  if (answer.ok) return answer;
   let message = `the node answers with HTTP status ${answer.status}`;
   try {
-    ({ message } = JSON.parse(text).error);
+    ({ message } = (await answer.json()).error);
   } catch { /* it was not the node that answered */ }
   throw new Refusal(answer.status, answer.status === 401 ? 'the node asks for a password: load the page again to log in' : message);
 }
 
-// The reply to one command. An argument is a text, a number, or { base64 }.
-/** @param {string | null} bucket @param {...JsonBytes} words */
-export async function command(bucket, ...words) {
-  const path = bucket === null ? '/txn' : `/buckets/${encodeURIComponent(bucket)}/txn`;
-  const { answers: [reply] } = await ask(path, { method: 'POST', body: JSON.stringify({ then: [words] }) });
-  if (reply?.error !== undefined) throw new Refusal(200, reply.error);
-  return reply;
+// The answer's JSON, null if it has none. Throws a Refusal.
+/** @param {string} path @param {RequestInit} [options] */
+export async function ask(path, options = {}) {
+  const text = await (await request(path, { signal: AbortSignal.timeout(PATIENCE_MS), ...options })).text().catch(silence);
+  return text === '' ? null : JSON.parse(text);
 }
 
 // Calls look() again and again, one call at a time, and only while somebody can see the section. look() returns how many

@@ -62,8 +62,8 @@ static const uint8_t script_ring[] = {
 static const uint8_t script_scenario[] = {
 #embed "scenario.js"
 };
-static const uint8_t script_slow[] = {
-#embed "slow.js"
+static const uint8_t script_activity[] = {
+#embed "activity.js"
 };
 static const uint8_t script_tree[] = {
 #embed "tree.js"
@@ -73,6 +73,33 @@ static const uint8_t script_value[] = {
 };
 static const uint8_t script_verdict[] = {
 #embed "verdict.js"
+};
+static const uint8_t script_big[] = {
+#embed "big.js"
+};
+static const uint8_t script_dialog[] = {
+#embed "dialog.js"
+};
+static const uint8_t script_document[] = {
+#embed "document.js"
+};
+static const uint8_t script_kinds[] = {
+#embed "kinds.js"
+};
+static const uint8_t script_prompt[] = {
+#embed "prompt.js"
+};
+static const uint8_t script_resp[] = {
+#embed "resp.js"
+};
+static const uint8_t script_save[] = {
+#embed "save.js"
+};
+static const uint8_t script_search[] = {
+#embed "search.js"
+};
+static const uint8_t script_string[] = {
+#embed "string.js"
 };
 static const uint8_t style[] = {
 #embed "dashboard.css"
@@ -109,10 +136,19 @@ bool web_asset_find(struct bytes path, struct web_asset *asset_out)
         {"/rights.js", script, script_rights, sizeof script_rights},
         {"/ring.js", script, script_ring, sizeof script_ring},
         {"/scenario.js", script, script_scenario, sizeof script_scenario},
-        {"/slow.js", script, script_slow, sizeof script_slow},
+        {"/activity.js", script, script_activity, sizeof script_activity},
         {"/tree.js", script, script_tree, sizeof script_tree},
         {"/value.js", script, script_value, sizeof script_value},
         {"/verdict.js", script, script_verdict, sizeof script_verdict},
+        {"/big.js", script, script_big, sizeof script_big},
+        {"/dialog.js", script, script_dialog, sizeof script_dialog},
+        {"/document.js", script, script_document, sizeof script_document},
+        {"/kinds.js", script, script_kinds, sizeof script_kinds},
+        {"/prompt.js", script, script_prompt, sizeof script_prompt},
+        {"/resp.js", script, script_resp, sizeof script_resp},
+        {"/save.js", script, script_save, sizeof script_save},
+        {"/search.js", script, script_search, sizeof script_search},
+        {"/string.js", script, script_string, sizeof script_string},
         {"/dashboard.css", "text/css; charset=utf-8", style, sizeof style},
         {"/favicon.svg", "image/svg+xml", icon, sizeof icon},
     };

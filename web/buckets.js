@@ -1,9 +1,28 @@
 // The buckets: of what mode each is, and how it is used by the clients of all nodes.
 
-import { make } from './dom.js';
+import { element, make, show } from './dom.js';
 import { count, short, some } from './format.js';
 /** @import { Cluster } from './cluster.js' */
 /** @import { Bucket } from './types.js' */
+
+const NUMBERED_BUCKETS = 16;
+
+let offered = '';
+
+// Fills the console's lists of buckets. Only typed commands may use a directory bucket: to read one of its keys moves the lease.
+/** @param {Cluster} cluster */
+export function offerBuckets({ status: { buckets } }) {
+  if (buckets.map(({ name, mode }) => name + mode).join() === offered) return;
+  offered = buckets.map(({ name, mode }) => name + mode).join();
+  for (const id of /** @type {const} */ (['key-bucket', 'big-bucket', 'search-bucket', 'prompt-bucket'])) {
+    const select = element(id), chosen = select.value;
+    const used = buckets.filter(({ mode }) => mode !== 'directory' || id === 'prompt-bucket').map(({ name }) => name);
+    // the chosen one stays, even if it was dropped: else the next command would run in another bucket
+    const names = new Set(['0', ...used, ...Array.from({ length: NUMBERED_BUCKETS }, (_, number) => String(number)), chosen]);
+    show(select, [...names].map((name) => make('option', { value: name }, name)));
+    select.value = chosen;
+  }
+}
 
 // Hints come and go with every write; while a node is away they stay.
 /** @param {Bucket} bucket @param {boolean} away */

@@ -1,20 +1,25 @@
 // The page: shows what its node tells, and what the address says is open (#range-7, #node-n1). No dependencies, and no inline
 // script or style, so that the page's content security policy can be default-src 'self'.
 
-import { bucketRows } from './buckets.js';
+import { followActivity } from './activity.js';
+import './big.js';
+import { bucketRows, offerBuckets } from './buckets.js';
 import { Cluster } from './cluster.js';
 import { Contact } from './contact.js';
 import { element, make, setText, show } from './dom.js';
 import { nodeClock, showHour } from './hour.js';
 import './jobs.js';
-import { showKeyBuckets } from './keys.js';
+import './keys.js';
 import { nodeRows } from './nodes.js';
 import { showOwnership } from './ownership.js';
-import { moveRows, movesTotal, nodeDetail, ownFacts, rangeDetail, rangeRows, regroupingRows } from './panels.js';
+import { backupFacts, moveRows, movesTotal, nodeDetail, onlyRange, ownFacts, rangeDetail, rangeRows, rangeSummary, regroupingRows } from './panels.js';
+import './prompt.js';
 import { Ring } from './ring.js';
-import { showOtherSlowLogs } from './slow.js';
+import './search.js';
 import { showNoContact, showVerdict, withCode } from './verdict.js';
 /** @import { Status } from './types.js' */
+
+const RANGE_VIEWS = ['summary', 'ring', 'table'];
 
 const cluster = new Cluster();
 const ring = new Ring(element('ring'));
@@ -22,6 +27,7 @@ const ring = new Ring(element('ring'));
 let lost = null; // set while the node is not heard
 /** @type {HTMLElement | null} */
 let opener = null; // what had the focus before the details
+let wantedView = 'summary'; // of the ranges
 
 // ---- showing ----
 
@@ -67,17 +73,32 @@ function showBuckets() {
   show(element('bucket-rows'), buckets);
 }
 
+// While one range has all data, a sentence says more than the ring.
+function showRanges() {
+  const only = onlyRange(cluster), view = wantedView === 'summary' && only === null ? 'ring' : wantedView;
+  element('as-summary').hidden = only === null;
+  for (const name of RANGE_VIEWS) {
+    element('as-' + name).setAttribute('aria-pressed', String(name === view));
+    element(name + '-view').hidden = name !== view;
+  }
+  if (view === 'summary') show(element('summary-view'), rangeSummary(cluster, only));
+  if (view === 'table') show(element('ranges'), rangeRows(cluster));
+  const shorter = element(view === 'summary' ? 'left' : 'side');
+  if (element('backups').parentElement !== shorter) shorter.append(element('backups'));
+  ring.update(cluster);
+}
+
 function showAll() {
   showVerdict(cluster, nodeClock());
   document.body.className = '';
   show(element('member-rows'), nodeRows(cluster));
   showMoves();
   showHour(cluster);
-  ring.update(cluster);
-  if (!element('table-view').hidden) show(element('ranges'), rangeRows(cluster));
+  showRanges();
+  show(element('backup-facts'), backupFacts(cluster.status, nodeClock()));
   showDetail();
-  showOtherSlowLogs(cluster);
-  showKeyBuckets(cluster);
+  followActivity(cluster);
+  offerBuckets(cluster);
   showBuckets();
   showOwnership(cluster);
   for (const [id, children] of Object.entries(ownFacts(cluster))) show(element(id), children);
@@ -106,12 +127,9 @@ function onLost(refusal) {
 
 // ---- using ----
 
-/** @param {boolean} table */
-function switchTo(table) {
-  element('as-ring').setAttribute('aria-pressed', String(!table));
-  element('as-table').setAttribute('aria-pressed', String(table));
-  element('ring-view').hidden = table;
-  element('table-view').hidden = !table;
+/** @param {string} view */
+function switchTo(view) {
+  wantedView = view;
   if (cluster.status && lost === null) showAll();
 }
 
@@ -122,11 +140,10 @@ function closeDetail() {
   opener = null;
 }
 
-element('as-ring').addEventListener('click', () => switchTo(false));
-element('as-table').addEventListener('click', () => switchTo(true));
+for (const view of RANGE_VIEWS) element('as-' + view).addEventListener('click', () => switchTo(view));
 element('close').addEventListener('click', closeDetail);
 document.addEventListener('keydown', (event) => {
-  if (event.key === 'Escape' && !element('detail').hidden) closeDetail();
+  if (event.key === 'Escape' && !element('detail').hidden && !document.querySelector('dialog')) closeDetail();
 });
 window.addEventListener('hashchange', () => {
   if (!cluster.status) return;

@@ -27,6 +27,25 @@ export function draw(name, attributes = {}, ...children) {
   return fill(document.createElementNS('http://www.w3.org/2000/svg', name), attributes, children);
 }
 
+/** @param {Child} label @param {() => unknown} action @param {Attributes} [attributes] */
+export function button(label, action, attributes = {}) {
+  const made = make('button', { type: 'button', ...attributes }, label);
+  made.addEventListener('click', action);
+  return made;
+}
+
+/** @param {string[]} columns @param {Element[]} rows */
+export const table = (columns, rows) => make('div', { class: 'scroll', tabindex: 0 }, make('table', {},
+  make('thead', {}, make('tr', {}, columns.map((column) => make('th', { scope: 'col' }, column)))), make('tbody', {}, rows)));
+
+/** @param {string} id of a form @param {() => unknown} action */
+export function onSubmit(id, action) {
+  element(id).addEventListener('submit', (event) => {
+    event.preventDefault();
+    action();
+  });
+}
+
 /** @param {Node[]} nodes */
 export const listed = (nodes) => nodes.flatMap((node, index) => (index === 0 ? [node] : [', ', node]));
 
@@ -46,6 +65,13 @@ export function bar(value, most, text) {
 /** @param {Node} node @param {string} text */
 export function setText(node, text) {
   if (node.textContent !== text) node.textContent = text;
+}
+
+// The line that says how a section is doing.
+/** @param {string} id @param {string} text */
+export function setState(id, text, isTrouble = false) {
+  setText(element(id), text);
+  element(id).className = isTrouble ? 'state-line trouble' : 'state-line soft';
 }
 
 /** @param {ChildNode} old @param {ChildNode} fresh */

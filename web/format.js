@@ -45,6 +45,10 @@ export function age(exact) {
 /** @param {number} ms */
 export const clock = (ms) => new Date(ms).toLocaleTimeString('en-GB');
 
+// The same, with the day.
+/** @param {number} ms */
+export const date = (ms) => new Date(ms).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
+
 // Milliseconds since 1970, or since a simulation began.
 /** @param {number} ms */
 export function moment(ms) {

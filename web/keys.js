@@ -1,145 +1,110 @@
-// The key browser: the keys of a bucket page by page, and the value of one. It only reads, by the routes that any client has and as
-// the user of the page, so the node decides what may be seen. It reads only when asked or scrolled to, and says when.
+// The key browser: finds a bucket's keys by pattern and type, page by page. It reads only when asked or scrolled to, and says when.
 
-import { ask } from './ask.js';
-import { escaped, inUrl, keyOf, sizeOfBase64, unescaped } from './binary.js';
-import { element, make, setText, show } from './dom.js';
+import { sentenceOf } from './ask.js';
+import { compareBytes, globOf, lenient } from './binary.js';
+import { element, make, onSubmit, setState, setText } from './dom.js';
 import { bytes, clock, some } from './format.js';
-import { cut, pathOf, readValue, timeToLive } from './value.js';
-/** @import { Refusal } from './ask.js' */
-/** @import { Cluster } from './cluster.js' */
-/** @import { Entry, KeyPage } from './types.js' */
+import { KINDS } from './kinds.js';
+import { isError, run, send } from './resp.js';
+import { createKey, expiryOf, keyLink } from './value.js';
+/** @import { Listing, Reply } from './types.js' */
 
 const PAGE_KEYS = 20;
-const PAGE_LETTERS = 32 << 20; // of values: the node's pages come with them, and end early for large ones
-const KEY_LETTERS = 120; // in the list
-const NUMBERED_BUCKETS = 16;
+const SCAN_COUNT = 4000;
+const SCAN_MS = 5000; // for one page
 
-let bucketNames = '';
-/** @type {{ bucket: string, prefix: Uint8Array } | null} */
-let query = null; // of the list
-/** @type {(string | null)[]} */
-let cursors = []; // of the pages up to the one that is shown; the first is null
-/** @type {string | null} */
-let next = null;
-let listings = 0; // how many were asked for: only the answer to the last one counts
-let readings = 0;
+/** @type {Listing | null} */
+let listing = null;
+let listings = 0; // only the last one is shown
 
-/** @param {Refusal} error */
-const refusalOf = (error) => (error.status === 403 ? 'Your user lacks a permission: ' : 'Reading failed: ') + error.message + '.';
-
-function closeValue() {
-  readings++;
-  element('key-value').hidden = true;
-  element('key-body').replaceChildren();
+// Returns each key's type, expiry and size as text. A user may lack the command for any of them.
+/** @param {string} bucket @param {Uint8Array[]} keys */
+export async function describeKeys(bucket, keys) {
+  if (keys.length === 0) return [];
+  const { replies } = await send(bucket, keys.flatMap((key) => [['TYPE', key], ['PTTL', key], ['MEMORY', 'USAGE', key]]));
+  const found = keys.map((key, index) => ({ key, type: replies[3 * index], left: replies[3 * index + 1], usage: replies[3 * index + 2] }))
+    .filter(({ type }) => type !== 'none').map((one) => ({ ...one, kind: isError(one.type) ? undefined : KINDS[one.type] }));
+  const counted = found.filter(({ kind }) => kind?.length);
+  const lengths = counted.length === 0 ? [] : (await send(bucket, counted.map(({ key, kind }) => [kind.length, key]))).replies;
+  /** @param {Reply} reply */
+  const isNumber = (reply) => typeof reply === 'number';
+  return found.map((one) => {
+    const { key, kind, left, usage } = one, length = lengths[counted.indexOf(one)], isString = kind === KINDS.string;
+    const size = isString && isNumber(length) ? length : usage;
+    return { key, type: kind?.name ?? '–', expiry: expiryOf(left), size: isNumber(size) ? bytes(size) : '–',
+      elements: isNumber(length) && !isString ? some(length, kind.unit) : '' };
+  });
 }
 
-/** @param {string} bucket @param {Uint8Array} key */
-async function openValue(bucket, key) {
-  const own = ++readings;
-  element('key-value').hidden = false;
-  setText(element('h-key'), escaped(key) || '(the empty key)');
-  element('key-body').replaceChildren(make('p', { class: 'soft' }, 'Reading…'));
-  const body = await readValue(bucket, key).catch((error) => [make('p', { class: 'trouble' }, refusalOf(error))]);
-  if (own !== readings) return;
-  element('key-body').replaceChildren(...body.filter(Boolean));
-  element('h-key').focus();
+// Scans on until the page is full, and one more key shows that another page follows.
+/** @param {Listing} list @param {() => boolean} isWanted */
+async function fill(list, isWanted) {
+  const until = performance.now() + SCAN_MS, found = [];
+  const lacks = () => list.cursor !== null && list.keys.length + found.length <= list.starts.at(-1) + PAGE_KEYS;
+  let { cursor } = list;
+  while (cursor !== null && lacks() && performance.now() < until && isWanted()) {
+    const [next, keys] = await run(list.bucket, 'SCAN', cursor, 'COUNT', SCAN_COUNT, ...list.options);
+    cursor = lenient(next) === '0' ? null : lenient(next);
+    found.push(...keys);
+  }
+  if (isWanted()) Object.assign(list, { cursor, keys: list.keys.concat(found.sort(compareBytes)) });
 }
 
-/** @param {string} bucket @param {Entry} entry */
-function rowOf(bucket, entry) {
-  const key = keyOf(entry);
-  const button = make('button', { type: 'button', class: 'key' }, key.length === 0 ? make('em', {}, '(the empty key)') : make('code', {}, cut(escaped(key), KEY_LETTERS)));
-  button.addEventListener('click', () => openValue(bucket, key));
-  return make('tr', {}, make('th', { scope: 'row', class: 'words' }, button), make('td', {}, entry.type ?? 'string'),
-    make('td', { class: 'number broad' }, entry.type ? '' : bytes(sizeOfBase64(entry.value_base64))), make('td', {}, timeToLive(entry)));
-}
-
-/** @param {Element[]} rows @param {string} sentence @param {boolean} failed */
-function showPage(rows, sentence, failed) {
-  element('key-table').hidden = rows.length === 0;
-  element('key-rows').replaceChildren(...rows);
-  setText(element('key-state'), sentence);
-  element('key-state').className = failed ? 'trouble' : 'soft';
-  element('key-pages').hidden = cursors.length === 1 && next === null;
-  element('key-back').disabled = cursors.length === 1;
-  element('key-next').disabled = next === null;
-}
-
-/** @param {number} found */
-function sentenceOf(found) {
+/** @param {Listing} list @param {number} found */
+function summaryOf(list, found) {
   const when = `, read at ${clock(Date.now())}.`;
-  if (found > 0) return `Page ${cursors.length}: ${some(found, 'key')}` + when;
-  if (next !== null) return `Page ${cursors.length} has no key that your user may read, but later ones may` + when;
-  return (cursors.length > 1 ? 'No more keys' : query.prefix.length > 0 ? 'No key begins with this prefix' : 'No keys') + when;
+  if (found > 0) return `Page ${list.starts.length}: ${some(found, 'key')}` + when;
+  if (list.cursor !== null) return 'No key was found so far; the next page goes on searching' + when;
+  return (list.starts.length > 1 ? 'No more keys' : list.options.length > 0 ? 'No key matches' : 'No keys') + when;
 }
 
-/** @param {typeof query} query @param {string | null} from */
-async function readPage({ bucket, prefix }, from) {
-  const rows = [];
-  let cursor = from;
-  let letters = 0;
-  for (let more = true; more;) {
-    const after = cursor === null ? '' : '&cursor=' + encodeURIComponent(cursor);
-    /** @type {KeyPage} */
-    const page = await ask(`${pathOf(bucket)}?limit=${PAGE_KEYS - rows.length}&prefix=${inUrl(prefix)}${after}`);
-    ({ cursor } = page);
-    rows.push(...page.entries.map((entry) => rowOf(bucket, entry)));
-    for (const entry of page.entries) letters += entry.value_base64?.length ?? 0;
-    more = cursor !== null && page.entries.length > 0 && rows.length < PAGE_KEYS && letters < PAGE_LETTERS;
-  }
-  return { rows, cursor };
-}
-
-async function list() {
-  const own = ++listings;
-  next = null;
+/** @param {Listing} list */
+async function showPage(list, scans = true) {
+  const own = ++listings, isWanted = () => own === listings;
+  /** @type {Awaited<ReturnType<typeof describeKeys>>} */
+  let found = [];
+  setText(element('key-state'), 'Reading…');
+  element('key-back').disabled = element('key-next').disabled = true;
   try {
-    const { rows, cursor } = await readPage(query, cursors.at(-1));
-    if (own !== listings) return;
-    next = cursor;
-    showPage(rows, sentenceOf(rows.length), false);
+    if (scans) await fill(list, isWanted);
+    found = await describeKeys(list.bucket, list.keys.slice(list.starts.at(-1), list.starts.at(-1) + PAGE_KEYS));
+    if (isWanted()) setState('key-state', summaryOf(list, found.length));
   } catch (error) {
-    if (own === listings) showPage([], refusalOf(error), true);
+    if (isWanted()) setState('key-state', sentenceOf(error), true);
   }
+  if (!isWanted()) return;
+  element('key-table').hidden = found.length === 0;
+  element('key-rows').replaceChildren(...found.map(({ key, type, size, elements, expiry }) => make('tr', {},
+    make('th', { scope: 'row', class: 'words' }, keyLink({ bucket: list.bucket, key })), make('td', {}, type),
+    make('td', { class: 'number', title: elements || null }, size), make('td', { class: 'broad' }, expiry))));
+  element('key-back').disabled = list.starts.length === 1;
+  element('key-next').disabled = list.cursor === null && list.keys.length <= list.starts.at(-1) + PAGE_KEYS;
+  element('key-pages').hidden = element('key-back').disabled && element('key-next').disabled;
 }
 
 function search() {
-  query = { bucket: element('key-bucket').value || '0', prefix: unescaped(element('key-prefix').value) };
-  cursors = [null];
-  closeValue();
-  list();
+  const pattern = element('key-pattern').value, type = element('key-type').value;
+  listing = { bucket: element('key-bucket').value, keys: [], cursor: '0', starts: [0],
+    options: [...(pattern === '' ? [] : ['MATCH', globOf(pattern)]), ...(type === '' ? [] : ['TYPE', type])] };
+  showPage(listing);
 }
 
-// There is news of the cluster. Directory buckets are left to Ownership: to read one of their keys moves the right to it.
-/** @param {Cluster} cluster */
-export function showKeyBuckets(cluster) {
-  const used = cluster.status.buckets.filter((bucket) => bucket.mode !== 'directory').map((bucket) => bucket.name);
-  const names = [...new Set(['0', ...used, ...Array.from({ length: NUMBERED_BUCKETS }, (_, number) => String(number))])];
-  if (names.join() === bucketNames) return;
-  bucketNames = names.join();
-  const chosen = element('key-bucket').value;
-  show(element('key-bucket'), names.map((name) => make('option', { value: name }, name)));
-  element('key-bucket').value = names.includes(chosen) ? chosen : '0';
-}
-
-element('key-choice').addEventListener('submit', (event) => {
-  event.preventDefault();
-  search();
-});
+element('key-type').append(...Object.entries(KINDS).map(([type, { name }]) => make('option', { value: type }, name)));
+onSubmit('key-choice', search);
 element('key-bucket').addEventListener('change', search);
+element('key-type').addEventListener('change', search);
+element('key-new').addEventListener('click', () => createKey(element('key-bucket').value));
 element('key-back').addEventListener('click', () => {
-  if (cursors.length > 1) cursors.pop();
-  list();
+  listing.starts.pop();
+  showPage(listing, false);
 });
 element('key-next').addEventListener('click', () => {
-  if (next === null) return;
-  cursors.push(next);
-  list();
+  listing.starts.push(Math.min(listing.keys.length, listing.starts.at(-1) + PAGE_KEYS));
+  showPage(listing);
 });
-// whoever comes to the section gets the page as it is now
+element('keys').addEventListener('keychange', () => (listing === null ? search() : showPage(listing, false)));
+element('keys').addEventListener('keycreate', search);
+// A search may have been long, so only the first page of all keys is read again when it comes into sight.
 new IntersectionObserver((entries) => {
-  if (!entries.at(-1).isIntersecting) return;
-  if (query === null) search();
-  else list();
+  if (entries.at(-1).isIntersecting && (listing === null || (listing.options.length === 0 && listing.starts.length === 1))) search();
 }).observe(element('keys'));

@@ -2,7 +2,7 @@
 // (dom.js) puts in what differs.
 
 import { bar, facts, listed, make } from './dom.js';
-import { addressOf, age, bytes, count, micros, short, siteOf, some } from './format.js';
+import { addressOf, age, bytes, count, date, micros, short, siteOf, some } from './format.js';
 import { chip, diskOf, nodeLink, stateOf } from './nodes.js';
 import { withCode } from './verdict.js';
 /** @import { Cluster } from './cluster.js' */
@@ -28,6 +28,39 @@ export function rangeRows(cluster) {
       make('td', { class: 'number' }, short(cluster.rate(range.id))),
       make('td', {}, [...troubles, ...missing].join('; ') || (moving ? 'moving' : 'OK')));
   });
+}
+
+// Returns the range that has all data; null: several ranges have some, or the cluster has only one.
+/** @param {Cluster} cluster */
+export function onlyRange({ status: { ranges } }) {
+  const used = ranges.filter((range) => range.used !== false);
+  return used.length === 1 && ranges.length > 1 ? used[0] : null;
+}
+
+/** @param {Cluster} cluster @param {KeyRange} range */
+export function rangeSummary(cluster, range) {
+  const leader = cluster.leader(range), others = range.replicas.map(({ name }) => name).filter((name) => name !== leader);
+  const troubles = [...cluster.troubles(range), ...cluster.missing(range).map((name) => name + ' is down')];
+  return [make('p', {}, 'All data is in range ', rangeLink(range.id), leader === null ? null : [', led by ', nodeLink(leader)],
+    others.length > 0 ? [', with replicas on ', listed(others.map(nodeLink))] : null, '. ',
+    troubles.length > 0 ? make('span', { class: 'trouble' }, troubles.join('; ') + '.') : null),
+  make('p', { class: 'soft' }, 'The other ranges stay empty until a bucket is spread.')];
+}
+
+// ---- backups ----
+
+// `now`: by the node's clock.
+/** @param {Status} status @param {number} now */
+export function backupFacts({ last_backup_ms: last, oldest_backup_ms: oldest, backup_restorable_age_ms: behind }, now) {
+  if (!last) return [make('p', { class: 'soft' }, withCode('No backup is recorded. `duramen backup --continuous --dir PLACE` makes them.'))];
+  const isContinuous = behind !== undefined, end = isContinuous ? Math.max(now - behind, last) : last;
+  /** @param {number} ms */
+  const ago = (ms) => age(Math.max(0, now - ms) / 1000) + ' ago';
+  return [make('dl', {}, facts([
+    ['Covered', oldest ? [`${date(oldest)} to ${date(end)}`, make('span', { class: 'soft' }, age(Math.max(0, end - oldest) / 1000))] : null],
+    ['Last full backup', `${date(last)}, ${ago(last)}`],
+    ['Continuous backup', isContinuous ? 'newest restore point ' + ago(now - behind) : 'none: only the moments of full backups can be restored']])),
+  make('p', { class: 'soft' }, withCode('`duramen restore --in PLACE --list` reads the files, and shows any gaps.'))];
 }
 
 // ---- moves ----

@@ -40,7 +40,8 @@ export interface Status {
   members: ReportedMember[]; ranges: KeyRange[]; meta: KeyRange; buckets: Bucket[]; moves: Move[]; regroupings?: Regrouping[];
   moves_total: { copies: number; bytes_left: number; rate: number; eta_seconds: number | null };
   move_settings: { paused: boolean; default: boolean; limit: number };
-  keys: number; cluster_keys: number | null; last_backup_ms: number | null; log_sync_p99_us: number;
+  keys: number; cluster_keys: number | null; log_sync_p99_us: number;
+  last_backup_ms: number | null; oldest_backup_ms: number | null; backup_restorable_age_ms?: number;
   connections: { resp: number; http: number };
   wal: { last: number; durable: number; bytes: number; full: boolean };
   checkpoint: { lag: number; completed: number; last_seconds: number; running: boolean };
@@ -60,22 +61,55 @@ export interface Sample {
 export interface LogEvent { at_ms: number; level: string; text: string }
 export interface Hour { now_ms: number; step_seconds: number; samples: Sample[]; events: LogEvent[] }
 
+export interface Rates { per_second: number; writes_per_second: number }
+
 export interface Activity {
   node: string; slow_threshold_us: number | null; commands: { name: string; max_us: number }[];
   slow: { at_ms: number; duration_us: number; command: string; name: string; address: string }[] | null;
+  keys: (Entry & Rates & { bucket: string })[] | null;
+  clients: (Rates & { protocol: string; address: string; user: string; name: string })[] | null;
 }
 
 // ---- keys, values and jobs ----
 
-export type JsonBytes = string | number | { base64: string };
-export type Cell = JsonBytes | JsonBytes[][]; // a stream's message is a list of pairs
-export interface Entry { key?: string; key_base64?: string; type?: string; value_base64?: string; ttl_ms: number | null }
+export interface Entry { key?: string; key_base64?: string }
 export interface KeyPage { entries: Entry[]; cursor: string | null }
 export type Job = [id: string, name: string, state: string];
 
-// How the key browser reads one type of collection. Each type has replies of its own shape.
-export interface Collection {
-  columns: string[]; unit: string; size: string; first: JsonBytes[]; rows(reply: any[]): Cell[][]; ofFirst?(reply: JsonBytes[][]): Cell[][];
+export type Word = Uint8Array | string | number;
+export type Command = Word[];
+export type Reply = any; // each command has its own shape; resp.js lists the parts
+export interface Place { bucket: string; key: Uint8Array }
+
+// The keys that a search has found so far. `starts` has the first index of each page up to the shown one.
+export interface Listing { bucket: string; options: Word[]; keys: Uint8Array[]; cursor: string | null; starts: number[] }
+// `from` is what the user has typed as the start. `positions` has the `next` of each earlier page.
+export interface OpenKey extends Place { from: string; positions: Reply[] }
+export interface Page { from: string; position: Reply; length: number | null }
+
+export interface Field { label: string; value?: Reply; rows?: number; isText?: boolean; options?: [value: string, name: string][] }
+export interface Form {
+  title: string; text?: Child; fields?: Field[]; action: string; isDangerous?: boolean; submit?(values: Uint8Array[]): unknown;
+}
+
+export type Expectation = [Command, Reply];
+// The writes run only while each command of `expects` has its reply. `conflict` says what it means if one has not.
+export interface Edit { expects: Expectation[]; conflict?: string; writes(isAtomic: boolean): Command[] | Promise<Command[]> }
+export interface Action { name: string; subject?: string; fields?: Field[]; isDangerous?: boolean; edit(values: Uint8Array[]): Edit }
+export interface Row { cells: Reply[]; actions?: Action[]; leadsTo?: string }
+
+// One page of a value: rows, or a text.
+export interface View {
+  columns?: string[]; rows?: Row[]; text?: string; isDump?: boolean; next?: Reply; isWhole?: boolean;
+  length?: number; size?: string; note?: string; trouble?: string; actions?: Action[];
+}
+
+// A type of value. `length` is the command that counts its `unit`, `start` the label of Page.from, and `fields` describe an element.
+export interface Kind {
+  name: string; unit?: string; length?: string; start: string; fields: Field[];
+  read(place: Place, page: Page): Promise<View>;
+  create(key: Uint8Array, values: Uint8Array[]): Command;
+  add?(key: Uint8Array, values: Uint8Array[]): Edit;
 }
 
 // ---- GET /directory/BUCKET/KEY ----
@@ -107,8 +141,8 @@ export interface RangeLink { node: SVGElement; bar: SVGElement; drawn: string | 
 
 // The type of the element of index.html that has this id.
 export type ElementOf<Id> =
-  Id extends 'key-prefix' | `own-${'key' | 'step' | 'hold' | 'wait' | 'trace'}` ? HTMLInputElement :
-  Id extends 'key-back' | 'key-next' | `own-${'back' | 'forward' | 'now' | 'ask' | 'release'}` ? HTMLButtonElement :
-  Id extends 'key-bucket' | 'own-bucket' ? HTMLSelectElement :
-  Id extends 'own-lines' ? HTMLTextAreaElement :
+  Id extends 'key-pattern' | `search-${'query' | 'options'}` | `own-${'key' | 'step' | 'hold' | 'wait' | 'trace'}` ? HTMLInputElement :
+  Id extends `${'key' | 'search'}-${'back' | 'next'}` | 'search-run' | `own-${'back' | 'forward' | 'now' | 'ask' | 'release'}` ? HTMLButtonElement :
+  Id extends `${string}-bucket` | 'key-type' | 'search-index' ? HTMLSelectElement :
+  Id extends 'own-lines' | 'prompt-input' ? HTMLTextAreaElement :
   Id extends 'ring' | 'tree' ? SVGSVGElement : HTMLElement;

@@ -84,8 +84,9 @@ class Browser:
         self.session = None
         page = next(one for one in self.call("Target.getTargets")["targetInfos"] if one["type"] == "page")
         self.session = self.call("Target.attachToTarget", targetId=page["targetId"], flatten=True)["sessionId"]
-        for part in ("Page", "Runtime", "Log", "Network"):
+        for part in ("Page", "Runtime", "Log"):
             self.call(part + ".enable")
+        self.call("Network.enable", maxPostDataSize=1024)  # else each event has the whole body of its request
         self.size(width, height)
 
     def __enter__(self):

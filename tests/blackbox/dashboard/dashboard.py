@@ -86,8 +86,9 @@ def leader_on_page(browser, part):
 def test_the_ring_follows_a_cluster():
     with Cluster(3, ranges=16) as cluster, Browser() as browser:
         browser.open(page_of(cluster[0]))
-        browser.wait(ARCS + " === 16", what="an arc for every range")
         browser.wait(says("OK"))
+        browser.click("#as-ring")
+        browser.wait(ARCS + " === 16", what="an arc for every range")
         status = cluster.status(0)
         for part in status["ranges"]:
             check(browser.run("document.querySelectorAll('#ring a[href=\"#range-%d\"] [data-node]').length" % part["id"]) == 3)
@@ -321,7 +322,8 @@ def test_the_password_of_the_page_is_enough():
 def take_picture(path):
     """Five nodes under load."""
     stop = threading.Event()
-    with Cluster(5, ranges=64) as cluster, Browser(1280, 1372) as browser:
+    with Cluster(5, ranges=64, args=["--initial-layout", "spread"]) as cluster, Browser(1280, 1390) as browser:
+        cluster.client().must("BUCKET", "SET", 0, "SPREAD")
 
         def work(node, seed):
             dice, client = random.Random(seed), node.client()

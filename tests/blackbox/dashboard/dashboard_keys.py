@@ -26,14 +26,14 @@ def open_keys(browser, address):
 def listed(browser, action):
     browser.run("document.getElementById('key-state').textContent = ''")
     browser.click(action)
-    browser.wait(text_of("key-state"), what="a page")
+    browser.wait("!['', 'Reading…'].includes(%s)" % text_of("key-state"), what="a page")
     return browser.run(KEYS)
 
 
 def search(browser, prefix, bucket="0"):
     browser.wait("(document.getElementById('key-bucket').value = '%s', document.getElementById('key-bucket').value === '%s')"
                  % (bucket, bucket))
-    browser.run("document.getElementById('key-prefix').value = " + json.dumps(prefix))
+    browser.run("document.getElementById('key-pattern').value = " + json.dumps(prefix))
     return listed(browser, "#key-choice button")
 
 
@@ -72,20 +72,20 @@ def test_pages_of_keys_and_values_of_any_kind():
         check(listed(browser, "#key-back") == pages[1])
         client.must_all([("SET", "mebibyte:%d" % i, b"m" * (1 << 20)) for i in range(3)])
         check(len(search(browser, "mebibyte:")) == 3, "large values do not cut a page short")
-        check(search(browser, "nothing") == [] and browser.run(text_of("key-state")).startswith("No key begins"))
+        check(search(browser, "nothing") == [] and browser.run(text_of("key-state")).startswith("No key matches"))
 
         for key, bucket, kind, size, parts in (
                 ("text", "0", "string", "12 bytes", ["grüße\nzwei", "in 1 h 56 min"]),
                 (MARKUP, "0", "string", "49 bytes", [MARKUP, "never"]),
                 ("\\xff\\x00\\\\k", "0", "string", "4 bytes", ["00 01 fe 41", "Binary"]),
                 ("turned\\xe2\\x80\\xae/ +%", "0", "string", "1 byte", []),
-                ("large", "0", "string", "8.0 MiB (8,388,608 bytes)", ["ééé", "Only the first 16.0 KiB"]),
+                ("large", "0", "string", "8.0 MiB (8,388,608 bytes)", ["ééé", "Bytes 0 to 16,383"]),
                 ("hash", "0", "hash", "2 fields", [MARKUP + "\t\\xff", "error\tnone"]),
-                ("list", "0", "list", "250 elements", ["99\t099", "first 100"]),
-                ("set", "0", "set", "250 members", ["Only the first"]), ("zset", "0", "zset", "2 members", ["a\t1.5", "b\tinf"]),
-                ("document", "0", "ReJSON-RL", "40 B", ['{\n  "z": 18446744073709551615,\n  "1": [\n    "<b>é"']),
-                ("document:large", "0", "ReJSON-RL", "2.0 MiB", ["too large"]), ("filter", "0", "MBbloom--", "2 items", ["Capacity\t100"]),
-                ("stream", "0", "stream", "1 message", ["1-1\tf = v"]), ("s", "tags", "set", "1 member", ["\nm\n"])):
+                ("list", "0", "list", "250 elements", ["99\t099", "Next"]),
+                ("set", "0", "set", "250 members", ["Next"]), ("zset", "0", "sorted set", "2 members", ["a\t1.5", "b\tinf"]),
+                ("document", "0", "JSON", "40 B", ['{\n  "z": 18446744073709551615,\n  "1": [\n    "<b>é"']),
+                ("document:large", "0", "JSON", "2.0 MiB", ["too large"]), ("filter", "0", "Bloom filter", "2 items", ["Capacity\t100"]),
+                ("stream", "0", "stream", "1 message", ["1-1\tf = v"]), ("s", "tags", "set", "1 member", ["\nm\t"])):
             facts, text = value_of(browser, key, bucket)
             check((facts.get("Type"), facts.get("Size")) == (kind, size) and all(part in text for part in parts), key, facts, text[:600])
             check(len(text) < 20000 and browser.run("!document.querySelector('#keys img, #keys b')"), "only text, and not too much", key)

@@ -65,9 +65,10 @@ class StandIn:
         self.refuse = None
         self.silent = False
         self.history = {"samples": [], "events": []}
-        self.answers = {"/txn": (200, {"succeeded": True, "answers": [[]]}), "/buckets/0/kv": (200, {"entries": [], "cursor": None}),
+        self.answers = {"/txn": (200, {"succeeded": True, "answers": [[]]}), "/buckets/0/resp": (200, b"*2\r\n$1\r\n0\r\n*0\r\n"),
                         "/buckets/jobs/own": (200, {"entries": [], "cursor": None}),
-                        "/activity": (200, {"node": status["node"], "slow_threshold_us": 10000, "slow": [], "commands": []})}
+                        "/activity": (200, {"nodes": [{"node": one["name"], "slow_threshold_us": 10000, "slow": [], "commands": [], "keys": [],
+                                                       "clients": []} for one in status["members"]]})}
         self.asked = []
         self.listeners = []
         self.joined = 0
@@ -83,16 +84,17 @@ class StandIn:
                 return self.answer()
 
             def do_POST(self):
-                self.rfile.read(int(self.headers["Content-Length"]))
-                self.answer()
+                self.answer(self.rfile.read(int(self.headers["Content-Length"])))
 
-            def answer(self):
+            def answer(self, asked=b""):
                 status = 200
                 path, _, query = self.path.partition("?")
                 if path in ("/status", "/history", *outer.answers):
                     outer.asked.append(path)
                     status, answer = outer.answers.get(path) or outer.report(path, query)
-                    kind, body = "application/json", json.dumps(answer).encode()
+                    kind, body = "application/json", answer if isinstance(answer, bytes) else json.dumps(answer).encode()
+                    if b"FT._LIST" in asked:
+                        body = b"*0\r\n"
                 else:
                     name = "index.html" if self.path == "/" else self.path[1:]
                     kind = KINDS[os.path.splitext(name)[1]]
