@@ -417,8 +417,10 @@ static void begin_round(struct actor *actor)
     add_writes(actor, below(actor, 3));
     const struct step *definition = add_definition(actor) ? &batch->steps[batch->count - 1] : NULL;
     /* a follower forwards this search with the definition, so it runs the backfill; later queries check the result */
-    if (definition != NULL && below(actor, 2) == 0)
-        words_add_command(add_step(actor, STEP_WRITE, 0), "FT.SEARCH i%u * NOCONTENT", definition->number);
+    if (definition != NULL && below(actor, 2) == 0) {
+        words_add_command(
+            add_step(actor, STEP_WRITE, 0), "FT.SEARCH i%u * NOCONTENT", definition->number);
+    }
     add_writes(actor, below(actor, 2));
     add_census(actor, all->round);
     /* later queries would seldom meet the backfill of so few keys */

@@ -327,7 +327,8 @@ def parse_options() -> argparse.Namespace:
     add("--minutes", type=float, default=90, help="length of the run; a slow machine may need more (default %(default)s)")
     add("--gigabytes", type=float, default=5, help="size of the sessions (default %(default)s)")
     add("--memory", type=int, default=1024, metavar="MIB", help="limit of each node with its page cache (default %(default)s)")
-    add("--rate", type=float, default=1000, help="commands a second, beside a job for every 40 and a product for every 20 (default %(default)s)")
+    add("--rate", type=float, default=1000,
+        help="commands a second, beside a job for every 40 and a product for every 20 (default %(default)s)")
     add("--cpus", type=int, default=os.environ.get("DURAMEN_CPUS", 8), metavar="N",
         help="nodes take the defaults of a machine with so many CPUs; 2 has no ring WAL and no I/O threads (default %(default)s)")
     add("--program", default=os.path.join(ROOT, "build", "release", "duramen"), help="the duramen to test")

@@ -44,7 +44,7 @@ def verify_products(node: Any, count: int, versions: dict[int, int]) -> None:
                 raise Failure(f"{node.name} finds other products from {first} on than were written: {found!r:.300}")
 
 
-class Merchant(PacedClient):  # type: ignore[misc]
+class Merchant(PacedClient):
     """Changes a product at the node that the Sentinels name. Its own node must then find the new version, and not the old."""
 
     def __init__(self, state: Any, number: int, steps_a_second: float, products: int) -> None:

@@ -12,7 +12,8 @@ struct module crossings_module = {.state_size = sizeof(struct all_crossings)};
 struct crossings *crossings_of(struct op_host *host, uint16_t bucket)
 {
     ASSERT(bucket < NODE_BUCKETS_MAX);
-    struct crossings *counts = &MODULE_STATE(host, crossings_module, struct all_crossings).of[bucket];
+    struct crossings *counts =
+        &MODULE_STATE(host, crossings_module, struct all_crossings).of[bucket];
     uint32_t switched = node_bucket_switched(host->node, bucket);
     if (node_bucket_state(host->node, bucket, counts->generation) != NODE_BUCKET_THERE)
         *counts = (struct crossings){.generation = node_bucket_generation(host->node)};

@@ -95,8 +95,10 @@ static void on_message(struct op_host *host, uint16_t from, struct bytes message
         drain_of(server)->intents.at[from] = intent;
 }
 
-struct module drain_module = {
-    .message = on_message, .message_first = DRAIN_WORD, .message_last = DRAIN_WORD, .state_size = sizeof(struct drain)};
+struct module drain_module = {.message = on_message,
+    .message_first = DRAIN_WORD,
+    .message_last = DRAIN_WORD,
+    .state_size = sizeof(struct drain)};
 
 static bool is_other_running(const struct node *node, uint16_t number)
 {

@@ -74,8 +74,7 @@ static struct asked_name *slot_for(struct sentinel_events *events, struct bytes 
 static bool keep_name(struct server *server, struct bytes name, bool is_own)
 {
     struct sentinel_events *events = events_of(server);
-    if (name.size == 0 || name.size >= NAME_SIZE || is_configured(server, name))
-        return false;
+    if (name.size == 0 || name.size >= NAME_SIZE || is_configured(server, name)) return false;
     struct asked_name *slot = slot_for(events, name);
     bool is_new = !bytes_equal(name, bytes_of_text(slot->text));
     /* what the nodes repeat to each other must not push out what clients ask for */
@@ -132,8 +131,10 @@ static void on_names(struct op_host *host, uint16_t from, struct bytes message)
     }
 }
 
-struct module sentinel_module = {
-    .message = on_names, .message_first = SENTINEL_WORD, .message_last = SENTINEL_WORD, .state_size = sizeof(struct sentinel_events)};
+struct module sentinel_module = {.message = on_names,
+    .message_first = SENTINEL_WORD,
+    .message_last = SENTINEL_WORD,
+    .state_size = sizeof(struct sentinel_events)};
 
 /* ---- events ---- */
 
