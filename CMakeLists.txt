@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 4.4)
-project(duramen VERSION 0.9.0 LANGUAGES C)
+project(duramen VERSION 0.10.0 LANGUAGES C)
 
 option(DURAMEN_WERROR "Treat warnings as errors" OFF)
 option(DURAMEN_CRITERION "Build the Criterion unit tests" ON)

@@ -143,7 +143,8 @@ def ask_plan(node, plan, scripts=True):
 
 def test_all_types():
     """The killed folder, also after a restart, and the backup, restored in both ways."""
-    releases = [("0.5.0", "format 4"), ("0.7.0", "format 5"), ("0.8.0", "format 6"), ("0.9.0", "format 7")]
+    releases = [("0.5.0", "format 4"), ("0.7.0", "format 5"), ("0.8.0", "format 6"), ("0.9.0", "format 7"),
+                ("0.10.0", "format 8")]
     for version, folder_format in releases if os.environ.get("DURAMEN_LONG") else releases[-2:]:
         print("  " + version, flush=True)
         root, plan = extract(version + "-types"), content.plan(version)

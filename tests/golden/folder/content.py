@@ -5,6 +5,8 @@ the store. Round "b" is written after the restart and followed by kill -9, so it
 collections of round "a". The archives were made from this text, so its writes and answers never change.
 """
 import hashlib
+import json
+import struct
 
 FAR = 4102444800000  # 1 January 2100, in ms
 WIDE = b"0123456789abcdef" * 40  # longer than what a page keeps inline
@@ -315,6 +317,49 @@ def format_7(p, r):
     p.ask(("MGET", *sessions), list(sessions.values()))
 
 
+def format_8(p, r):
+    """Documents, Bloom filters, a renewed expiry, and indexes whose documents change in the log."""
+    name = f"indexed_{r}"
+    p.bucket = "0"
+    p.named.append(name)
+    p.do(r, "BUCKET", "CREATE", name, "MODE", "leader", "TOGETHER")
+    p.bucket = name
+    for key, count in ("json:small", 3), ("json:large", 5000):
+        document = {"name": "Grüße", "ratio": 0.5, "items": [{"id": i, "tags": [None, True]} for i in range(count)]}
+        p.do(r, "JSON.SET", key, "$", json.dumps(document))
+        p.do("b", "JSON.NUMINCRBY", key, "$.items[2].id", 2**60)
+        document["items"][2]["id"] += 2**60
+        p.key(key, "ReJSON-RL")
+        p.ask(("JSON.GET", key), document, json.loads)
+    for key, capacity in ("bloom:grown", 50), ("bloom:large", 100000):
+        p.do(r, "BF.RESERVE", key, 1e-9, capacity)
+        p.do(r, "BF.MADD", key, *range(300))
+        p.do("b", "BF.ADD", key, "late")
+        p.key(key, "MBbloom--")
+        p.ask(("BF.MEXISTS", key, "late", *range(600)), [1] * 301 + [0] * 300)
+    p.do(r, "SET", "renewed", WIDE * 4, "PXAT", FAR)
+    p.do("b", "PEXPIREAT", "renewed", FAR + 7)
+    p.key("renewed", "string", FAR + 7)
+    p.ask(("GET", "renewed"), WIDE * 4)
+
+    p.do(r, "FT.CREATE", "documents", "ON", "JSON", "PREFIX", 1, "json:", "SCHEMA", "$.items[*].id", "AS", "id", "NUMERIC")
+    p.ask(("FT.SEARCH", "documents", "@id:[4999 4999]", "NOCONTENT"), [1, b"json:large"])
+    vector = "VECTOR", "HNSW", 6, "TYPE", "FLOAT32", "DIM", 2, "DISTANCE_METRIC", "L2"
+    p.do(r, "FT.CREATE", "items", "PREFIX", 1, "item:", "SCHEMA", "t", "TEXT", "g", "TAG", "n", "NUMERIC", "SORTABLE", "p", "GEO",
+         "v", *vector)
+    p.do(r, "FT.ALIASADD", "shop", "items")
+    for i in range(600):
+        p.do(r, "HSET", f"item:{i}", "t", f"running shoes w{i}", "g", f"g{i % 3}", "n", i, "p", f"{i / 10},50",
+             "v", struct.pack("<2f", i, 1))
+        p.keys[name].add(b(f"item:{i}"))
+    p.do("b", "HSET", "item:7", "t", "walking boots")
+    for query, keys in (("w5 runs", [5]), ("w7", []), ('"walking boots"', [7]), ("w59*", [59, *range(590, 600)]),
+                        ("@g:{g1} @n:[0 8]", [1, 4, 7]), ("@p:[30 50 8 km]", [299, 300, 301])):
+        p.ask(("FT.SEARCH", "shop", query, "NOCONTENT", "SORTBY", "n", "LIMIT", 0, 20), [len(keys), *(b(f"item:{i}") for i in keys)])
+    p.ask(("FT.SEARCH", "shop", "*=>[KNN 2 @v $v AS d]", "PARAMS", 2, "v", struct.pack("<2f", 41.2, 1), "SORTBY", "d", "NOCONTENT",
+           "DIALECT", 2), [2, b"item:41", b"item:42"])
+
+
 def plan(version):
     """Users and quotas exist since 0.6.0."""
     release = tuple(map(int, version.split(".")))
@@ -341,6 +386,8 @@ def plan(version):
             format_6(p, r)
         if release >= (0, 9):
             format_7(p, r)
+        if release >= (0, 10):
+            format_8(p, r)
     p.bucket = "14"
     p.do("a", "SET", "flushed", "x")
     p.do("b", "FLUSHDB")

@@ -9,8 +9,10 @@ Beside each stands what it holds, as questions with their replies (tests/lib/que
 have yet, such as modes of buckets, is left out.
 """
 
+import hashlib
 import json
 import os
+import random
 import subprocess
 import sys
 import time
@@ -263,9 +265,46 @@ def make_types(version):
     pack(version + "-types", root, ["killed", "golden.backup"])
 
 
+def make_runs(version):
+    """A store that is larger than its memory, with scattered writes in sorted runs. One script reads all keys."""
+    root, chance, values = os.path.join(temp_folder(), "packed"), random.Random(1), {}
+    os.mkdir(root)
+    with Node(data=os.path.join(root, "data"), args=["--ranges", "2", "--memory", "16MiB", "--compression", "no"]) as node:
+        story = Story(node)
+
+        def write(numbers):
+            for number in numbers:
+                values[number] = "%-900d" % chance.randrange(1000)
+            story.client.must("MSET", *(word for number in numbers for word in ("k%05d" % number, values[number])))
+
+        def has_runs():
+            return b"\nsorted_runs:0\r" not in story.client.must("INFO")
+
+        for first in range(0, 48000, 400):
+            write(range(first, first + 400, 2))
+        while not has_runs():
+            write(chance.sample(range(48000), 200))
+        for number in chance.sample(sorted(values), 500):
+            story.client.must("DEL", "k%05d" % number)
+            del values[number]
+        digest = ""
+        for number in range(48000):
+            digest = hashlib.sha1((digest + values.get(number, "")).encode()).hexdigest()
+        story.note("EVAL_RO", "local d = '' for i = 0, 47999 do "
+                   "d = redis.sha1hex(d .. (redis.call('GET', string.format('k%05d', i)) or '')) end return d", 0, reply=digest)
+        story.note("DBSIZE", reply=len(values))
+        check(node.term() == 0)
+        node.start()
+        story.client = node.client()
+        check(has_runs(), "the runs were merged")
+        check(node.term() == 0)
+    pack(version + "-runs-stopped", root, ["data"], story.questions)
+
+
 def main():
     makers = {"stopped": lambda version: make_alone(version, False), "killed": lambda version: make_alone(version, True),
-              "members": make_members, "backup": make_backup, "chain": make_chain, "types": make_types}
+              "members": make_members, "backup": make_backup, "chain": make_chain, "types": make_types,
+              "runs": make_runs}
     if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(makers):
         print(__doc__, file=sys.stderr)
         sys.exit(2)
