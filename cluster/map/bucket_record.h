@@ -161,7 +161,7 @@ static inline bool bucket_has_initial_layout(const struct bucket_settings *setti
 struct bucket_record {
     uint16_t id;
     struct bucket_settings settings;
-    uint32_t closing; /* the id of its freeze (cluster/node/buckets/together.c); 0: the bucket is open */
+    uint32_t closing; /* the id of its freeze (together.c of the node); 0: the bucket is open */
 };
 
 /* Returns the size. Uses the shortest form that fits, because older programs know only the short forms. */

@@ -6,7 +6,7 @@
 /* Writes that are sent again: at their leader, and where they start. The one command takes a job from a queue, which is
  * a counter, and answers with its number, repeated `reply_size` times; 0 if there is none. */
 
-enum { HEAD = 16, RECEIPT_HEAD = 24, WITH_RECEIPT = 4 }; /* as cluster/node/rpc/request.c has them */
+enum { HEAD = 16, RECEIPT_HEAD = 24, WITH_RECEIPT = 4 }; /* as in cluster/node/rpc/request.c */
 enum how { NONE, DONE, NOT_LEADER, UNKNOWN, REFUSED, FORGOTTEN };
 
 static size_t reply_size = 1;
