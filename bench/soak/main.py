@@ -182,7 +182,7 @@ class Soak:
             self.wait(self.window / 30)
         self.wait(self.window / 10)
         self.begin("kill -9 of the master")
-        with self.stopped(self.merchants[0].find_master(), signal.SIGKILL):
+        with self.stopped(self.merchants[0].master, signal.SIGKILL):
             self.wait(self.window / 30)
         self.wait(self.window / 10)
         self.begin("replace")
@@ -226,8 +226,10 @@ class Soak:
 
     def verify_products(self) -> None:
         versions = {number: version for merchant in self.merchants for number, version in merchant.versions.items()}
+        served = self.count_reads()[0]
         for node in self.nodes:
             verify_products(node, self.products, versions)
+        require(self.count_reads()[0] - served >= self.products / BATCH, "the two followers have forwarded most searches")
         require(all(len(merchant.masters) > 1 for merchant in self.merchants), "a client of Sentinel has never failed over")
         self.say(f"all nodes find the {self.products:,} products after {sum(versions.values()):,} changes")
 

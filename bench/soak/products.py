@@ -61,7 +61,7 @@ class Merchant(PacedClient):
         was_down = sentinel.name in self.state.down
         try:
             with Client(sentinel.resp) as client:
-                client.socket.settimeout(SENTINEL_SECONDS)
+                client.socket.settimeout(SENTINEL_SECONDS if was_down else STALL_SECONDS)
                 address = client.pipeline([("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")], nested=True)[0]
         except (OSError, Failure):
             if was_down or sentinel.name in self.state.down:
