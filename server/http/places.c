@@ -67,7 +67,8 @@ static void limit_strangers(const struct connection *grown)
         struct connection *connection = CONTAINER_OF(link, struct connection, link);
         if (connection->counted_as_stranger == 0 || connection->phase == PHASE_CLOSED) continue;
         held += connection->counted_as_stranger;
-        if (held > budget / 4 * 3 && connection != grown) push_out(connection);
+        if (held > budget / 4 * 3 && connection != grown && is_stranger(connection))
+            push_out(connection);
     }
 }
 
