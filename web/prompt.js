@@ -59,7 +59,9 @@ async function execute(bucket, text, signal) {
     select(commands[0]);
     return [make('pre', {}, 'OK')];
   }
-  const { replies: dangers } = await send(bucket, commands, { query: '?dry_run=yes', signal });
+  const { replies: dangers } = await send(bucket, commands, { query: '?dry_run=yes', signal }).catch((error) => {
+    throw error.message.includes('SCRIPT KILL') ? new Refusal(error.status, 'a script is running; `duramen cli SCRIPT KILL` stops it') : error;
+  });
   const destructive = lines.filter((_, index) => dangers[index] === 1).map((line) => lineOf(bytesOf(line), QUESTION_MAX));
   if (destructive.length > 0 && !await showForm({ title: 'Run a destructive command?', action: 'Run', isDangerous: true,
     text: [make('code', { class: 'lines' }, destructive.join('\n')),

@@ -74,6 +74,12 @@ export function must(reply) {
 /** @param {string} bucket @param {...Word} words */
 export const run = async (bucket, ...words) => must((await send(bucket, [words])).replies[0]);
 
+// Throws the error of a request that writes. Without an answer, its outcome is unknown.
+/** @param {Refusal} error @returns {never} */
+export function failWrite(error) {
+  throw error.status === 0 ? new Refusal(0, 'the node does not answer, so the change may or may not have been made') : error;
+}
+
 // Returns the value of a map, or of a list of names and values.
 /** @param {Reply} map @param {string} name @returns {Reply} */
 export const member = (map, name) => (map.pairs ?? paired(map)).find((/** @type {Reply[]} */ [one]) => lenient(bytesOf(one)) === name)?.[1];

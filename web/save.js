@@ -6,7 +6,7 @@
 import { Refusal } from './ask.js';
 import { bytesOf, isSame } from './binary.js';
 import { showForm } from './dialog.js';
-import { isError, must, run, send } from './resp.js';
+import { failWrite, isError, must, run, send } from './resp.js';
 /** @import { Edit, Place, Reply } from './types.js' */
 
 const TRIES = 10;
@@ -33,7 +33,7 @@ async function saveUnguarded(place, edit, obstacle) {
     text: `The key is checked once more, but a change in the moment after that would be lost. The node says: ${obstacle.message}` });
   if (!agrees) throw new Refusal(409, 'nothing was changed');
   await check(place, edit);
-  await run(place.bucket, ...(await edit.writes(false))[0]);
+  await run(place.bucket, ...(await edit.writes(false))[0]).catch(failWrite);
 }
 
 // False: the key has got another version, and nothing was written.
@@ -47,14 +47,14 @@ async function commit({ bucket, key }, edit, version) {
     return results !== null;
   } catch (error) {
     if (error.status === 412) return false;
-    throw error.status === 0 ? new Refusal(0, 'the node does not answer, so the change may or may not have been made') : error;
+    return failWrite(error);
   }
 }
 
 // An edit that expects nothing is one command that can overwrite nothing. Throws a Refusal.
 /** @param {Place} place @param {Edit} edit */
 export async function save(place, edit) {
-  if (edit.expects.length === 0) return run(place.bucket, ...(await edit.writes(false))[0]);
+  if (edit.expects.length === 0) return run(place.bucket, ...(await edit.writes(false))[0]).catch(failWrite);
   for (let tried = 0; tried < TRIES; tried++) {
     const { version, obstacle } = await check(place, edit);
     if (obstacle) return saveUnguarded(place, edit, obstacle);

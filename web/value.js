@@ -6,7 +6,7 @@ import { showForm } from './dialog.js';
 import { button, element, facts, make, setText, table } from './dom.js';
 import { age, bytes, clock, some } from './format.js';
 import { KINDS } from './kinds.js';
-import { isError, run, send } from './resp.js';
+import { failWrite, isError, run, send } from './resp.js';
 import { save } from './save.js';
 /** @import { Action, Kind, OpenKey, Place, Reply, Row, View } from './types.js' */
 
@@ -60,13 +60,14 @@ function keyButtons(open, left) {
   const expire = async ([typed]) => {
     const seconds = lenient(typed).trim();
     if (!/^([1-9]\d*)?$/.test(seconds)) throw new Refusal(400, 'give a whole number of seconds from 1 on, or nothing');
-    await (seconds === '' ? run(bucket, 'PERSIST', key) : run(bucket, 'EXPIRE', key, seconds));
+    await (seconds === '' ? run(bucket, 'PERSIST', key) : run(bucket, 'EXPIRE', key, seconds)).catch(failWrite);
   };
   return [
     button('Set expiry', async () => await showForm({ title: 'Expiry of ' + nameOf(key), text: 'The key is deleted when it expires.', action: 'Save', submit: expire,
       fields: [{ label: 'Seconds from now; empty for never', value: left > 0 ? Math.ceil(Number(left) / 1000) : '', isText: true }] }) && showChanged(open)),
     button('Delete key', async () => await showForm({ title: `Delete ${nameOf(key)}?`, action: 'Delete', isDangerous: true,
-      text: `The key and its whole value are removed from bucket ${bucket}. This cannot be undone.`, submit: () => run(bucket, 'DEL', key) }) && showChanged(open),
+      text: `The key and its whole value are removed from bucket ${bucket}. This cannot be undone.`,
+      submit: () => run(bucket, 'DEL', key).catch(failWrite) }) && showChanged(open),
     { class: 'danger' })];
 }
 

@@ -12,6 +12,7 @@ static bool is_audited(const struct request *request)
 {
     const char *path = request->route->path;
     struct bytes query = request->head->target.query;
+    if (path == NULL) return false; /* a file of the dashboard */
     if (strcmp(path, "/backup") == 0) return true;
     /* its steps, not each piece of data */
     if (strcmp(path, "/restore/") == 0)

@@ -12,6 +12,7 @@
 
 #include "base/check.h"
 #include "exec/wire/versioned.h"
+#include "modules/acl/user_limits.h"
 #include "resp/reply.h"
 #include "server/http/internal.h"
 #include "server/security/audit_commands.h"
@@ -73,6 +74,10 @@ static bool is_destructive(const struct step *step)
     if (inner == NULL) return false;
     if (command_has(inner, COMMAND_REMOVES) || is_among(inner, names)) return true;
     if (is_named(inner, "acl|log")) return arguments_have(step->argc, step->argv, 2, "reset");
+    if (is_named(inner, "xadd")) {
+        return arguments_have(step->argc, step->argv, 2, "maxlen") ||
+            arguments_have(step->argc, step->argv, 2, "minid");
+    }
     /* a source and a destination, as in RENAME and SUNIONSTORE */
     return command_keys(step->command, step->argc, step->argv, &keys) && keys.runs[1].count > 0 &&
         (keys.runs[0].access == ACCESS_OVERWRITE || keys.runs[1].access == ACCESS_OVERWRITE);
@@ -191,6 +196,12 @@ static bool submit_step(struct request *request)
     struct pipeline_request *pipeline = &request->pipeline;
     struct bytes body = buffer_view(&request->body), rest = bytes_skip(body, pipeline->offset);
     struct op_client *client = request_client(request);
+    /* the request itself has paid for its first command */
+    if (pipeline->offset > 0 &&
+        rate_take(request->user, request->http->server->now_ns) != RATE_WITHIN) {
+        request_defer(request);
+        return false;
+    }
     struct step step;
     enum err err = take_step(&rest, ARGUMENTS_MAX, &step);
     ASSERT(err == OK || err == ERR_NOMEM);

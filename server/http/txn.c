@@ -258,7 +258,7 @@ static struct outcome outcome_untold(const struct txn *txn, enum err err)
     bool ran = txn->step == TXN_EXEC || txn->step == TXN_SINGLE;
     if (!ran || !txn->writes) return outcome_err(err);
     return outcome_of(504, "unknown",
-        "the answer is lost, or nested over 8 levels deep: the request may have been applied");
+        "the answer is lost, or nested too deeply: the request may have been applied");
 }
 
 /* The first word of an error decides the status only if Duramen chose it, and not a script. */

@@ -40,7 +40,7 @@ struct audit {
 };
 
 static const char *const kind_names[] = {
-    "login", "login-failed", "refused", "command", "change", "node"};
+    "login", "login-failed", "refused", "command", "change", "change", "node"};
 
 /* ---- lines ---- */
 
@@ -163,6 +163,10 @@ static void tell_omitted(struct server *server)
     if (untold[AUDIT_COMMAND] > 0) {
         text_append(
             counts, sizeof counts, "; %llu commands", (unsigned long long)untold[AUDIT_COMMAND]);
+    }
+    if (untold[AUDIT_WRITE] > 0) {
+        text_append(
+            counts, sizeof counts, "; %llu writes", (unsigned long long)untold[AUDIT_WRITE]);
     }
     write_own(server, "omitted", counts);
     memset(audit->untold, 0, sizeof audit->untold);

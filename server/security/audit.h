@@ -11,6 +11,7 @@ enum audit_kind {
     AUDIT_LOGIN_FAILED,
     AUDIT_REFUSED, /* for lack of a permission */
     AUDIT_COMMAND, /* of the console, if it is no change */
+    AUDIT_WRITE, /* of keys, by the console: logged as a change, but with a budget */
     AUDIT_CHANGE, /* also a backup */
     AUDIT_NODE, /* not caused by a client: start, reload, stop, members that join or leave */
 };

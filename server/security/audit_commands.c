@@ -117,12 +117,17 @@ static struct change *console_change_of(const struct call *call, uint16_t bucket
     if (inner == NULL || command_has(inner, COMMAND_IN_MULTI)) return NULL;
     bool writes = command_has(inner, COMMAND_WRITE);
     bool has_keys = command_keys(command, argc, argv, &keys);
-    if (!writes && has_keys && keys.runs[0].access == ACCESS_METADATA) return NULL;
-    struct change *change = change_new(call, writes ? AUDIT_CHANGE : AUDIT_COMMAND);
+    /* with more than the key, as in SISMEMBER, such a command asks about the content */
+    bool is_of_metadata = has_keys && keys.runs[0].access == ACCESS_METADATA &&
+        (argc - skipped == keys.count + 1 || strcmp(inner->name, "memory|usage") == 0);
+    if (!writes && is_of_metadata) return NULL;
+    struct change *change = change_new(call, writes ? AUDIT_WRITE : AUDIT_COMMAND);
     if (change == NULL) return NULL;
     put_word(&change->words, bytes_of_text(inner->name));
     for (uint32_t i = 0; has_keys && i < keys.count && change->words.size < CONSOLE_WORDS_MAX; i++)
         put_word(&change->words, key_list_at(&keys, i));
+    if (command_has(inner, COMMAND_PUBLISHES) && !has_keys)
+        put_word(&change->words, argv[skipped + 1]);
     if (command_is_of_keys(inner)) {
         put_word(&change->words, bytes_of_text("in bucket"));
         put_word(&change->words, sight_bucket(call->node, bucket));

@@ -53,10 +53,10 @@ def test_commands_and_refusals() -> None:
             check(post(node, "SET before 1", headers=headers)[0] == status, headers)
         check(node.http("GET", "/resp")[0] == 404 and client.must("EXISTS", "before") == 0, "a refused request runs nothing")
 
-        harmless = ("GET h", "SET h 1", "INFO", "ACL LOG", "CONFIG GET x", "SUNION a b", "EVAL_RO x 0", "nonsense")
+        harmless = ("GET h", "SET h 1", "INFO", "ACL LOG", "CONFIG GET x", "SUNION a b", "EVAL_RO x 0", "XADD x * a b", "nonsense")
         destructive = ("flushall", "FLUSHDB ASYNC", "SWAPDB 0 1", "DEL h", "UNLINK h", "BUCKET DROP b", "FT.DROPINDEX i DD", "EVAL x 0",
                        "DURAMEN.ONCE c 1 DEL h", "RENAME n h", "SUNIONSTORE h a", "SORT n STORE h", "EXPIRE h 0", "LTRIM l 1 0",
-                       "JSON.DEL j",
+                       "JSON.DEL j", "XADD x MAXLEN 0 * a b", "XADD x NOMKSTREAM MINID 9 * a b",
                        "FUNCTION FLUSH", "SCRIPT FLUSH", "ACL DELUSER a", "ACL LOG RESET", "CLIENT KILL ID 1", "CONFIG SET maxmemory 1")
         answers = post(node, *harmless, *destructive, path="/resp?dry_run=yes")[1].split()
         check(answers == [b":0"] * len(harmless) + [b":1"] * len(destructive), list(zip(harmless + destructive, answers)))
@@ -80,12 +80,14 @@ def test_every_command_is_answered() -> None:
 def test_actions_are_permitted_and_audited() -> None:
     audit = os.path.join(temp_folder(), "audit.log")
     with Node(args=["--audit-log", audit, "--log-format", "json"]) as node, node.client() as admin:
-        admin.must_all([("SET", "theirs", 1), ("ACL", "SETUSER", "ada", "on", ">secret", "+@all", "~a:*"),
+        admin.must_all([("SET", "theirs", 1), ("ACL", "SETUSER", "ada", "on", ">secret", "+@all", "~a:*", "&*"),
                         ("BUCKET", "CREATE", "d", "MODE", "directory")])
         replies = post(node, "SET a:1 private", "GET a:1", "TYPE a:1", "SCAN 0", "DEL theirs", "MULTI", "LPUSH a:1 private", "DEL a:1 a:2",
                        "EXEC", "CONFIG SET slowlog-max-len 7", headers=basic("ada"))[1]
         check(b"theirs" not in replies and b"-NOPERM" in replies and admin.must("EXISTS", "theirs") == 1, replies)
         origin = {"Origin": "http://" + node.http_address, **basic("ada")}
+        check(all(node.http("GET", path)[0] == 200 for path in ("/", "/favicon.svg", "/dashboard.js")))
+        check(post(node, "SISMEMBER a:3 private", "PUBLISH news private", headers=basic("ada"))[0] == 200)
         check(node.http("POST", "/buckets/d/own/a:1", None, origin)[0] == 200 and node.term() == 0)
     with open(audit, encoding="utf-8") as file:
         events = [json.loads(line) for line in file]
@@ -94,7 +96,24 @@ def test_actions_are_permitted_and_audited() -> None:
                     ("command", "scan in bucket 0", "ok"),
                     ("refused", "del", "NOPERM: the key theirs"), ("change", "lpush a:1 in bucket 0", "WRONGTYPE"),
                     ("change", "del a:1 a:2 in bucket 0", "ok"), ("change", "CONFIG SET slowlog-max-len 7", "ok"),
+                    ("command", "sismember a:3 in bucket 0", "ok"), ("command", "publish news", "ok"),
                     ("change", "POST /buckets/d/own/a:1", "200")], lines)
+
+
+@labels("long")
+def test_a_user_cannot_flood_the_node_or_the_audit_log() -> None:
+    audit = os.path.join(temp_folder(), "audit.log")
+    with Node(args=["--audit-log", audit]) as node, node.client() as admin:
+        admin.must("ACL", "SETUSER", "ada", "on", ">secret", "+@all", "~*")
+        check(post(node, "MULTI", *["SET k 1"] * 15000, "EXEC", headers=basic("ada"))[0] == 200)
+        admin.must("ACL", "SETUSER", "ada", "maxrate:20")
+        began = time.monotonic()
+        check(post(node, *["GET k"] * 50, headers=basic("ada")) == (200, b"$1\r\n1\r\n" * 50))
+        check(time.monotonic() - began > 1, "maxrate does not pace the commands")
+        check(node.term() == 0)
+    with open(audit, encoding="utf-8") as file:
+        text = file.read()
+    check(1000 < text.count("set k in bucket") < 11000 and "maxrate:20" in text and "writes" in text, text[-500:])
 
 
 def activity_of(node: Node, names: str, headers: Headers | None = None) -> dict[str, Any]:

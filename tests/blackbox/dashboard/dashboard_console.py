@@ -304,7 +304,7 @@ def test_activity_big_keys_backups_and_the_ring() -> None:
 
 
 def test_the_user_and_the_mode_decide() -> None:
-    with Node() as node, node.client() as admin:
+    with Node(args=["--audit-log", os.path.join(temp_folder(), "audit.log")]) as node, node.client() as admin:
         admin.must_all([("SET", "mine", 1, "EX", 5000), ("SET", "hidden", "x" * 9000), ("BUCKET", "CREATE", "q", "MODE", "quorum"),
                         ("SELECT", "q"),
                         ("SET", "mine", 1, "EX", 5000), ("ACL", "SETUSER", "ada", "on", ">secret", "+@all", "~mine*", "%R~read*"),
