@@ -7,7 +7,8 @@
     tests/tidy/lint.py --slice K N    the Kth of N slices of the files
     tests/tidy/lint.py --self-test    plants a violation for each linter, and expects it to be found
 
-Without --analyze or a PATH, clang-tidy leaves out the files that are as in the commit LINTED, where they have passed.
+Without --analyze or a PATH, clang-format, clang-tidy and flake8 leave out the files that are as in the commit LINTED, where
+they have passed.
 ESLint and TypeScript come from npm, into build/linters: Debian's ESLint cannot parse `?.` and `??`.
 """
 
@@ -75,10 +76,11 @@ ANALYZER = Linter(
     ["--quiet", "--warnings-as-errors=*", "--config-file=" + os.path.join(SOURCE, ".clang-tidy"), "--header-filter=^$"],
     ["--", "-xc", "-std=c23", "-D_POSIX_C_SOURCE=200809L", "-fno-caret-diagnostics", "-I" + SOURCE, '-DDURAMEN_VERSION=""'], batch=1)
 TIDY = ANALYZER._replace(flags=ANALYZER.flags + ["--checks=-clang-analyzer-*"], batch=25)
+FLAKE8 = Linter("flake8", is_python, ["--config", os.path.join(SOURCE, ".flake8")])
 LINTERS = (
     FORMAT,
     Linter("shellcheck", is_shell),
-    Linter("flake8", is_python, ["--config", os.path.join(SOURCE, ".flake8")]),
+    FLAKE8,
     # Older files and installed libraries count as untyped, so that the verdict does not depend on them.
     Linter("mypy", lambda path: is_python(path) and not path.startswith("tests/"),
            ["--strict", "--no-site-packages", "--ignore-missing-imports",
@@ -133,7 +135,7 @@ def linted_files():
     if subprocess.run(["git", "cat-file", "-e", LINTED], capture_output=True).returncode != 0:
         return set()
     same = names("ls-tree", "-r") - names("diff", "--no-renames")
-    return same if {".clang-tidy", "tests/tidy/older_files.txt"} <= same else set()
+    return same if {".clang-format", ".clang-tidy", ".flake8", "tests/tidy/older_files.txt"} <= same else set()
 
 
 # path: its text, the one linter that must object, and a part of that finding
@@ -184,8 +186,11 @@ def main():
             parser.error("%s does not exist" % path)
     os.chdir(SOURCE)
     linted = set() if options.paths else linted_files()
-    tidy = TIDY._replace(takes=lambda path: TIDY.takes(path) and path not in linted)
-    linters = [ANALYZER] if options.analyze else [tidy if linter is TIDY else linter for linter in LINTERS]
+
+    def for_changed(linter):
+        return linter._replace(takes=lambda path: path not in linted and linter.takes(path))
+
+    linters = [ANALYZER] if options.analyze else [for_changed(one) if one in (FORMAT, FLAKE8, TIDY) else one for one in LINTERS]
     paths = [path for path in new_files(options.paths or [os.getcwd()]) if any(linter.takes(path) for linter in linters)]
     paths = paths[options.slice[0] - 1::options.slice[1]]
     for fixer in FIXERS if options.fix else ():
