@@ -95,13 +95,10 @@ static bool is_live_other(const struct node *node, uint32_t number)
 /* NULL: no memory. */
 static struct shared_member *member_of(struct server *server, uint16_t number)
 {
-    while (
-        shared_of(server)->members.count <= number && ARRAY_ROOM(&shared_of(server)->members, 1)) {
-        shared_of(server)->members.at[shared_of(server)->members.count++] =
-            (struct shared_member){0};
-    }
-    return number < shared_of(server)->members.count ? &shared_of(server)->members.at[number]
-                                                     : NULL;
+    struct shared *shared = shared_of(server);
+    while (shared->members.count <= number && ARRAY_ROOM(&shared->members, 1))
+        shared->members.at[shared->members.count++] = (struct shared_member){0};
+    return number < shared->members.count ? &shared->members.at[number] : NULL;
 }
 
 /* ---- settings ---- */
