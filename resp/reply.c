@@ -108,6 +108,17 @@ bool reply_take(struct bytes *rest, struct answer_piece *piece_out)
     return true;
 }
 
+bool reply_skip_elements(struct bytes *rest, uint64_t count)
+{
+    struct answer_piece piece;
+    for (; count > 0; count--) {
+        if (!reply_take(rest, &piece)) return false;
+        if (piece.type == ANSWER_ARRAY || piece.type == ANSWER_SET) count += (uint64_t)piece.number;
+        if (piece.type == ANSWER_MAP) count += 2 * (uint64_t)piece.number;
+    }
+    return true;
+}
+
 /* A reply is a tree of elements; reading it depth first needs only one number, how many elements are
  * still to come: a leaf takes one away, an aggregate of n takes one away and adds n. An attribute
  * (RESP3 '|') announces something beside the reply, so it takes none away. False: the count is absurd. */

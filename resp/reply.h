@@ -13,6 +13,8 @@ bool reply_begins(struct bytes bytes);
  * strings, big numbers and booleans are read as their RESP2 equivalents. False, and *rest is unchanged: the element is
  * incomplete or malformed, or is a push, an attribute or a blob error. */
 bool reply_take(struct bytes *rest, struct answer_piece *piece_out);
+/* Takes `count` elements off the front of *rest, with all that they contain. False: reply_take() has failed for one. */
+bool reply_skip_elements(struct bytes *rest, uint64_t count);
 
 /* What reply_parse() reports. It counts and skips the bodies of strings, so a load generator needs no more memory for a
  * 16 MiB reply than for a short one. */

@@ -68,11 +68,9 @@ void request_add(
 
 struct answer_piece reply_skip(struct bytes *rest)
 {
-    struct answer_piece first = {0}, piece;
+    struct answer_piece first = {0};
     if (!reply_take(rest, &first)) rest->size = 0;
-    for (int64_t left = first.type == ANSWER_ARRAY ? first.number : 0;
-        left > 0 && reply_take(rest, &piece); left--)
-        left += piece.type == ANSWER_ARRAY ? piece.number : 0;
+    if (first.type == ANSWER_ARRAY) (void)reply_skip_elements(rest, (uint64_t)first.number);
     return first;
 }
 

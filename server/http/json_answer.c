@@ -49,11 +49,7 @@ static bool has_readable_names(struct bytes rest, int64_t pairs)
     for (int64_t i = 0; i < pairs && reply_take(&rest, &piece); i++) {
         if ((piece.type != ANSWER_BYTES && piece.type != ANSWER_STATUS) || !is_readable(piece.text))
             return false;
-        for (uint64_t left = 1; left > 0 && reply_take(&rest, &piece); left--) {
-            if (piece.type == ANSWER_ARRAY || piece.type == ANSWER_SET)
-                left += (uint64_t)piece.number;
-            if (piece.type == ANSWER_MAP) left += 2 * (uint64_t)piece.number;
-        }
+        if (!reply_skip_elements(&rest, 1)) break; /* write_object() reports it */
     }
     return true;
 }

@@ -106,8 +106,15 @@ static struct change *change_new(const struct call *call, enum audit_kind kind)
     return change;
 }
 
-/* The command's name, its keys and the bucket. A search for big keys asks for the size of millions, so a command that
- * reads no more than a key's type, size or expiry gets no line. */
+static void put_bucket(struct change *change, const struct call *call, uint16_t bucket)
+{
+    put_word(&change->words, bytes_of_text("in bucket"));
+    put_word(&change->words, sight_bucket(call->node, bucket));
+}
+
+/* The line has the command's name, its keys and the bucket.
+ * A search for big keys asks for millions of sizes, so a command that reads only a key's type, size or expiry gets no
+ * line. */
 static struct change *console_change_of(const struct call *call, uint16_t bucket,
     const struct command *command, uint32_t argc, const struct bytes *argv)
 {
@@ -128,10 +135,7 @@ static struct change *console_change_of(const struct call *call, uint16_t bucket
         put_word(&change->words, key_list_at(&keys, i));
     if (command_has(inner, COMMAND_PUBLISHES) && !has_keys)
         put_word(&change->words, argv[skipped + 1]);
-    if (command_is_of_keys(inner)) {
-        put_word(&change->words, bytes_of_text("in bucket"));
-        put_word(&change->words, sight_bucket(call->node, bucket));
-    }
+    if (command_is_of_keys(inner)) put_bucket(change, call, bucket);
     change->size_unless_done = change->words.size;
     return change;
 }
@@ -155,8 +159,7 @@ static struct change *change_of(const struct call *call, uint16_t bucket,
         if (i < row->words_unless_done) change->size_unless_done = change->words.size;
     }
     if (strcmp(row->name, "flushdb") == 0) {
-        put_word(&change->words, bytes_of_text("in bucket"));
-        put_word(&change->words, sight_bucket(call->node, bucket));
+        put_bucket(change, call, bucket);
         change->size_unless_done = change->words.size;
     }
     return change;
@@ -195,11 +198,8 @@ static struct bytes result_in_exec(
         answers->rest = all;
         answers->lost = !reply_take(&answers->rest, &piece) || piece.number != change->commands;
     }
-    for (int64_t left = change->position - answers->position; left > 0 && !answers->lost; left--) {
-        answers->lost = !reply_take(&answers->rest, &piece);
-        if (piece.type == ANSWER_ARRAY || piece.type == ANSWER_SET) left += piece.number;
-        if (piece.type == ANSWER_MAP) left += 2 * piece.number;
-    }
+    if (!answers->lost)
+        answers->lost = !reply_skip_elements(&answers->rest, change->position - answers->position);
     answers->position = change->position;
     return answers->lost ? bytes_of_text("ran in EXEC") : result_of(answers->rest);
 }

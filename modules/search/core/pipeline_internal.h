@@ -22,8 +22,8 @@ struct column {
     struct bytes name, path;
     enum column_source source;
     bool is_assigned; /* an APPLY replaces what was read from the source */
-    bool
-        is_hidden; /* later steps and the reply see another column with this name, which a LOAD has added */
+    /* A LOAD has added another column with this name. Later steps and the reply see only that one. */
+    bool is_hidden;
 };
 
 struct columns {
