@@ -211,6 +211,7 @@ void answer_back(struct answer *answer, size_t size)
     ASSERT(size <= answer_size(answer));
     answer->error = ANSWER_SOUND;
     answer->script_error = false;
+    answer->is_cut &= size > answer->cut_from;
     out->size = out->head + size;
     if (out->capacity - out->size < SPARE_MAX) return;
     /* what was taken back was long: its memory is for others */

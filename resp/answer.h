@@ -116,6 +116,8 @@ struct answer {
     enum answer_error error; /* of the last answer_error() */
     bool
         script_error; /* it is an error whose text a script chose, so its first word means nothing */
+    bool is_cut; /* the reply that begins at `cut_from` was too long, so its end may be missing */
+    size_t cut_from;
 };
 
 static inline void answer_null(struct answer *answer)
@@ -229,7 +231,7 @@ void answer_in_dialect(struct answer *answer, struct bytes written);
  * `place` on is taken back. */
 bool answer_insert(struct answer *answer, size_t place, struct bytes front);
 
-/* Takes back all but the first `size` bytes, and an error that was among them. */
+/* Takes back all but the first `size` bytes, and an error or a cut reply that was among them. */
 void answer_back(struct answer *answer, size_t size);
 
 #endif

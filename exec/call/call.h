@@ -227,8 +227,9 @@ static inline bool subcommand_has_at_most(struct call *call, uint32_t most)
 }
 /* Lists the subcommands beside this one, from their rows. The row of a HELP subcommand has this as its `run`. */
 void reply_help(struct call *call);
-/* Returns whether the reply written since `mark` is too long. A command with a large result should then stop. */
-bool call_too_long(const struct call *call, size_t mark);
+/* Returns whether the reply written since `mark` is too long. A command with a large result should then stop.
+ * The result stays true until that reply is taken back: the limit moves, and a cut reply must never be sent. */
+bool call_too_long(struct call *call, size_t mark);
 /* The same for a reply of this size, before it is written. */
 bool call_would_be_too_long(const struct call *call, size_t size);
 /* Like call_too_long(), for a reply of this size from another node. */

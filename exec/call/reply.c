@@ -158,10 +158,13 @@ bool client_reply_is_too_long(const struct op_client *client, size_t size)
         size > client->host->answer_max(client->host->ctx);
 }
 
-bool call_too_long(const struct call *call, size_t mark)
+bool call_too_long(struct call *call, size_t mark)
 {
     progress_count(host_scratch(call->host)->items++);
-    return call_would_be_too_long(call, answer_size(&call->answer) - mark);
+    if (call->answer.is_cut) return true;
+    if (!call_would_be_too_long(call, answer_size(&call->answer) - mark)) return false;
+    call->answer.cut_from = mark;
+    return call->answer.is_cut = true;
 }
 
 bool call_would_be_too_long(const struct call *call, size_t size)

@@ -264,6 +264,7 @@ void call_run(struct call *call)
     uint64_t sliced_ns = host->sliced_ns;
     call->sliced_ns = 0;
     call->answer.error = ANSWER_SOUND;
+    call->answer.is_cut = false;
     call->effects_before = node_txn_effects(call->node);
     call->outbox_before = host->outbox.size;
     bool signs = call->client->author != 0;
@@ -318,6 +319,8 @@ void call_run_inner(struct call *call, const struct command *inner)
     call->abort = one.abort;
     call->retry = one.retry;
     call->answer.script_error = one.answer.script_error;
+    call->answer.is_cut = one.answer.is_cut;
+    call->answer.cut_from = one.answer.cut_from;
     /* the transaction is dropped, as of any command that failed */
     call->answer.error = one.answer.error;
 }

@@ -284,7 +284,7 @@ static bool run_read(const struct read_job *job, struct phase_read *read, struct
     read->reply.bytes.size = answer_size(&call.answer) - read->offset;
     read->reply.is_pending = read->view == NODE_PENDING;
     if (!tentative_read.has_given_up && call.answer.error == ANSWER_SOUND &&
-        call.retry == RETRY_NONE && !out->failed &&
+        call.retry == RETRY_NONE && !out->failed && !call.answer.is_cut &&
         read->reply.bytes.size < thread_reply_limit / REPLY_SHARE)
         return true;
     client->limit = LIMIT_NONE;

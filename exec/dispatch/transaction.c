@@ -312,7 +312,7 @@ uint16_t transaction_probe(struct op_client *client)
 }
 
 /* Checks whether the transaction can go on after a command, whose reply is at `before`. The first is at `mark`. */
-static struct plan check_goes_on(const struct call *call, size_t mark, size_t before)
+static struct plan check_goes_on(struct call *call, size_t mark, size_t before)
 {
     if (call->retry == RETRY_LAYOUT || call->retry == RETRY_BUILD || call->retry == RETRY_DISK ||
         call->retry == RETRY_WRITE || call->retry == RETRY_RELOCATE ||

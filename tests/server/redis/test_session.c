@@ -781,6 +781,35 @@ Test(session, a_reply_over_the_output_limit_is_an_error_in_its_place)
     close(fd);
 }
 
+enum { ENTRY_SIZE = 1000 };
+
+static void add_entry(int fd, int id, int size)
+{
+    char text[ENTRY_SIZE + 64];
+    snprintf(text, sizeof text, "XADD s %d-0 f %0*d\r\n", id, size, 0);
+    say(fd, text);
+    snprintf(text, sizeof text, "$6\r\n%d-0\r\n", id);
+    expect(fd, text);
+}
+
+/* An array gets its header last, which makes the reply some bytes shorter. */
+Test(session, a_reply_that_stopped_at_the_limit_is_refused_even_if_it_fits_then)
+{
+    int fd = dial(), id = 1000;
+    while (id < 1300)
+        add_entry(fd, id++, ENTRY_SIZE - 64);
+    for (int size = 1; size < ENTRY_SIZE; size += 4) {
+        char text[64];
+        add_entry(fd, id, size);
+        say(fd, "XREVRANGE s + -\r\n");
+        expect(fd, TOO_LONG);
+        snprintf(text, sizeof text, "XDEL s %d-0\r\n", id++);
+        say(fd, text);
+        expect(fd, ":1\r\n");
+    }
+    close(fd);
+}
+
 Test(session, a_transaction_whose_replies_are_too_long_changes_nothing)
 {
     int fd = dial();
