@@ -185,7 +185,7 @@ static enum client_outcome take_target(struct client_resp *resp, void *ctx)
     return outcome;
 }
 
-/* Leaves the last reply in the target's connection. */
+/* Leaves the last reply in the target's connection, but only until ask_source(), which may poll the target. */
 static enum err ask_target(struct round *round)
 {
     struct follower *follower = round->feed->follower;
@@ -346,10 +346,11 @@ static enum err compare_document(struct round *round, struct compared_key *key)
     }
     begin_round(round);
     add_query(round, (struct query){"JSON.OBJLEN", "$", IN_ORDER}, key, NULL);
-    TRY(ask_both(round, false));
+    TRY(ask_target(round));
     struct bytes reply = round->feed->follower->target.resp.reply;
     bool is_object = reply_take(&reply, &members) && reply_take(&reply, &members) &&
         members.type == ANSWER_INTEGER;
+    TRY(ask_source(round, false));
     if (key->differs || (is_object && members.number > WHOLE_MAX)) return OK;
     begin_round(round);
     for (size_t i = 0; i < sizeof outline / sizeof *outline; i++) {

@@ -10,6 +10,7 @@ import socket
 import struct
 import sys
 import threading
+import time
 from collections.abc import Iterator
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -159,6 +160,8 @@ class WithModules:
         with contextlib.suppress(OSError, ConnectionLost), asker, redis, twin:
             while (words := asker.read())[0].upper() != b"PSYNC":
                 is_ours = words[0].startswith((b"JSON.", b"BF.")) or (words[0] == b"TYPE" and twin.must("EXISTS", words[1]))
+                if words[0] == b"JSON.OBJLEN":
+                    time.sleep(0.06)  # the follower then polls its target within the comparison
                 connection.sendall(self.reply_of(twin if is_ours else redis, words))
             redis.send(*words)
             threading.Thread(target=self.pass_on, args=(connection, redis.socket), daemon=True).start()
