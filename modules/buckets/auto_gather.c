@@ -57,7 +57,9 @@ static bool selector_writes(const struct acl_selector *selector)
     const struct command *commands = command_table(&count);
     if (!acl_keys_resume(selector, bytes_of("", 0), ACL_WRITE, &start)) return false;
     for (uint32_t i = 0; i < count; i++) {
-        if (command_has(&commands[i], COMMAND_WRITE) && command_has(&commands[i], COMMAND_KEYS) &&
+        /* not by COMMAND_WRITE, which FT.CURSOR READ has too */
+        if (strstr(commands[i].categories, "@write") != NULL &&
+            command_has(&commands[i], COMMAND_KEYS) &&
             !command_has(&commands[i], COMMAND_SCRIPT | COMMAND_JOB | COMMAND_NAMES) &&
             acl_may_run(selector, i, NULL))
             return true;

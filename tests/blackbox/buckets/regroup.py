@@ -208,7 +208,8 @@ def test_what_does_not_gather() -> None:
         for name, rules in (("reader", "+@all -@write"), ("scripter", "+@read +@scripting")):
             client.must("ACL", "SETUSER", name, "on", ">secret", "~*", *rules.split())
             eventually(lambda name=name: reader.cmd("AUTH", name, "secret") == "OK", what="the user")
-            check("may not write" in str(reader.cmd("SUNION", A, B)), rules)
+            reply = reader.cmd("SUNION", A, B)
+            check("may not write" in str(reply), rules, reply)
         check(all("together" not in info(client, bucket) for bucket in (1, 2, 3)))
         client.must("JOB", "DEFINE", "both", "set KEY[1], 1; set KEY[2], 1; return 1")
         check(reader.must("JOB", "RUN", "both", "KEYS", 2, A, B) == 1)

@@ -163,7 +163,8 @@ def test_who_does_not_gather() -> None:
             replies = client.pipeline([script, ("MULTI",), script, ("EXEC",)])
             check(is_error(replies[0], "CROSSSLOT") and is_error(replies[3][0], "CROSSSLOT"), replies)
             reader.must("AUTH", "reader", "secret")
-            check(is_error(reader.cmd("SORT_RO", "list", "BY", "w_*"), "CROSSSLOT"))
+            reply = reader.cmd("SORT_RO", "list", "BY", "w_*")
+            check(is_error(reply, "CROSSSLOT"), node.name, reply)
         await_layout(admin, 0, False)
 
 
