@@ -117,8 +117,9 @@ struct ranked_list nearest_find(
     const struct vector_type *type = &query->nearest->field->vector;
     uint64_t wanted =
         query->nearest_count < candidates->count ? query->nearest_count : candidates->count;
-    struct nearest nearest = {
-        .index = index, .query = query->nearest, .top = {search, BY_SCORE, wanted}};
+    struct nearest nearest = {.index = index,
+        .query = query->nearest,
+        .top = {.search = search, .order = BY_SCORE, .most = wanted}};
     const struct code_query *codes = NULL;
     struct bitmap bitmap;
     if (type->has_codes && candidates->count > EXACT_MAX) {
