@@ -41,7 +41,7 @@ spec:
             allowPrivilegeEscalation: false
             capabilities:
               drop:
-              - ALL
+                - ALL
             readOnlyRootFilesystem: true
           terminationMessagePolicy: FallbackToLogsOnError
           args: [backup, --continuous, --node, "duramen:7380", --dir, "s3://my-bucket/duramen", --keep, "8"]

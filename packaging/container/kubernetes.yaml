@@ -146,7 +146,7 @@ spec:
             allowPrivilegeEscalation: false
             capabilities:
               drop:
-              - ALL
+                - ALL
             readOnlyRootFilesystem: true
           terminationMessagePolicy: FallbackToLogsOnError
           args:
@@ -271,7 +271,7 @@ spec:
                 allowPrivilegeEscalation: false
                 capabilities:
                   drop:
-                  - ALL
+                    - ALL
                 readOnlyRootFilesystem: true
               terminationMessagePolicy: FallbackToLogsOnError
               args: [backup, --node, "duramen:7380", --dir, "/var/backups/duramen", --keep, "24"]
