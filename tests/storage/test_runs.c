@@ -351,6 +351,8 @@ Test(runs, random_writes_and_restarts_agree_with_a_model)
         guessing += totals.is_guessed;
         merging += totals.is_merging;
         if (prng_chance(&prng, 1, totals.is_merging ? 10 : 50)) restart();
+        /* the keys of a journal reach the expiry index in the checkpoint that follows the restart */
+        if (store.engine->journal.is_recovered) harness_checkpoint(&store);
         (void)expire(now_ms);
         for (int i = 0; i < 50; i++)
             cr_assert_eq(read_key((unsigned)prng_below(&prng, keys)), OK);
