@@ -440,6 +440,7 @@ Test(routing, an_executed_request_says_what_its_reply_waits_for)
     cr_assert(op_execute(&fixture->server.op, &execution));
     cr_assert_neq(execution.ticket, 0);
     cr_assert_eq(fixture->node->writes, 1);
+    buffer_deinit(&execution.stats);
     buffer_deinit(&reply);
     close(fd);
 }
@@ -841,6 +842,7 @@ Test(routing, what_cannot_be_answered_for_lack_of_memory_is_not_written)
         .range = request->range, .body = buffer_view(&request->body), .reply = &reply};
     cr_assert(op_execute(&fixture->server.op, &execution));
     cr_assert_eq(fixture->node->writes, 0, "it is asked for again, and run twice");
+    buffer_deinit(&execution.stats);
     buffer_deinit(&reply);
     answer_all();
     EXPECT(fd, "+OK\r\n:2\r\n");
