@@ -105,8 +105,9 @@ def test_a_node_that_stops_takes_no_connection_over_http():
     with Node() as node:
         # a request that is half here keeps the node for a moment
         with socket.create_connection(("127.0.0.1", node.http_port)) as half:
-            half.sendall(b"PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhalf")
-            check(node.http("GET", "/health/live")[0] == 200)
+            half.sendall(b"PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\nExpect: 100-continue\r\n\r\n")
+            check(half.recv(100) == b"HTTP/1.1 100 Continue\r\n\r\n", "the node has the request")
+            half.sendall(b"half")
             node.signal(signal.SIGTERM)
 
             def refuses():
