@@ -12,7 +12,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from browser import Browser, find_browser  # noqa: E402
 from cluster import Cluster, check, main  # noqa: E402
 from dashboard import CONTRAST, page_of  # noqa: E402
-from lib import eventually, run, skip, temp_folder  # noqa: E402
+from lib import eventually, in_time, run, skip, temp_folder  # noqa: E402
 from stand_in import StandIn, made_up  # noqa: E402
 
 TEST_LABELS = ["long"]
@@ -172,13 +172,14 @@ def test_nobody_is_asked_while_nobody_looks():
             node.asked.clear()
             time.sleep(seconds)
             return node.asked.count("/directory/jobs/a")
-        check(3 <= asked() <= 10, "three times a second, but for what was late:", len(node.asked))
+        check((times := asked()) <= 10, "at most three times a second:", times)
+        in_time(times >= 3, "three times a second, but for what was late:", times)
         browser.run("scrollTo(0, 0)")
         time.sleep(0.5)
         check(asked() == 0, "out of sight:", node.asked)
         browser.run("document.getElementById('ownership').scrollIntoView()")
         time.sleep(0.5)
-        check(asked() >= 3)
+        in_time(asked() >= 3, "it asks again when it is in sight")
         node.answers["/directory/jobs/a"] = (503, {"error": {"code": "unavailable", "message": "no majority can be reached"}})
         browser.wait(TROUBLE + " === 'no majority can be reached'", 10)
         check(not browser.run("document.getElementById('own-state').checkVisibility()"), "who had the right is not shown as who has it")

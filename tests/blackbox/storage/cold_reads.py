@@ -54,8 +54,13 @@ def loop_faults(node: Node) -> int:
         return int(stat.read().rsplit(")", 1)[1].split()[9])
 
 
-def waits(node: Node) -> tuple[int, int]:
-    """How often the loop has waited for the disk, and how often the reader thread."""
+def waits(*nodes: Node) -> tuple[int, int]:
+    """How often the loops have waited for the disk, and how often the reader threads."""
+    faults, reads = zip(*map(waits_of, set(nodes)))
+    return sum(faults), sum(reads)
+
+
+def waits_of(node: Node) -> tuple[int, int]:
     before, metrics = loop_faults(node), node.http("GET", "/metrics")[2]
     faults, reads = (int(re.findall(rb"^duramen_%s_total (\d+)" % name, metrics, re.M)[0])
                      for name in (b"loop_major_faults", b"disk_reads"))
@@ -101,14 +106,16 @@ def each_kind_of_read(node: Node) -> dict[str, Callable[[], bool]]:
 
 
 def check_reads(entry: Node, leader: Node) -> None:
+    """A follower serves most reads itself, so both stores are cold, and the waits of both count."""
     client = leader.client()
     fill(client)
     for kind, run in each_kind_of_read(entry).items():
         client.must("DBSIZE")  # counting looks up the keys that were written, and would do so later
-        page_out(leader)
-        before = waits(leader)
+        for node in {entry, leader}:
+            page_out(node)
+        before = waits(entry, leader)
         check(run(), kind, "has a wrong reply")
-        loop, reader = (now - then for now, then in zip(waits(leader), before))
+        loop, reader = (now - then for now, then in zip(waits(entry, leader), before))
         check(reader > 2 * loop, kind, f"the loop has waited {loop} times, and the reader {reader} times")
     check(client.must("HLEN", "hash") == KEYS - ROUND)
     check(b"cmdstat_incr:calls=%d," % ROUND in entry.client().must("INFO", "commandstats"), "an EXEC that starts over counts once")
@@ -192,19 +199,20 @@ def check_long_reads(entry: Node, leader: Node) -> None:
         "INFO and DBSIZE": count_after_overwrites,
     }
     for kind, read in reads.items():
-        check_off_the_loop(leader, kind, read)
+        check_off_the_loop({entry, leader}, kind, read)
     due = int(time.time()) + 20
     client.must_all([("PEXPIREAT", i, due * 1000 + i % 97) for i in range(KEYS)])
-    check_off_the_loop(leader, "expiry", lambda: eventually(lambda: client.must("DBSIZE") == 6))
+    check_off_the_loop({leader}, "expiry", lambda: eventually(lambda: client.must("DBSIZE") == 6))
 
 
-def check_off_the_loop(node: Node, kind: str, read: Callable[[], bool]) -> None:
-    check(node.http("POST", "/admin/compact")[0] < 300)
-    eventually(lambda: b'"compacting":false' in node.http("GET", "/status")[2].replace(b" ", b""))
-    page_out(node)
-    before = waits(node)
+def check_off_the_loop(nodes: set[Node], kind: str, read: Callable[[], bool]) -> None:
+    for node in nodes:
+        check(node.http("POST", "/admin/compact")[0] < 300)
+        eventually(lambda: b'"compacting":false' in node.http("GET", "/status")[2].replace(b" ", b""))
+        page_out(node)
+    before = waits(*nodes)
     check(read(), kind, "has a wrong reply")
-    loop, reader = (now - then for now, then in zip(waits(node), before))
+    loop, reader = (now - then for now, then in zip(waits(*nodes), before))
     print(f"  {kind}: the loop has waited {loop} times, and the reader {reader} times")
     check(reader > 4 * loop, kind)
 
@@ -236,7 +244,7 @@ def test_a_follower_reads_ahead_of_patches() -> None:
             return all(client.must("HSET", "hash", i, mark + value(i + 1)[1:200]) == 0 for i in range(0, KEYS, 41))
 
         for follower in (node for node in cluster if node is not leader):
-            check_off_the_loop(follower, "patches", patch)
+            check_off_the_loop({follower}, "patches", patch)
 
 
 @labels("long")
@@ -256,7 +264,7 @@ def test_stale_reads_at_a_follower() -> None:
             "HGETALL": lambda: len(client.must("HGETALL", "hash")) == 2 * KEYS,
         }
         for kind, read in reads.items():
-            check_off_the_loop(follower, kind, read)
+            check_off_the_loop({follower}, kind, read)
 
 
 @labels("long")
