@@ -339,20 +339,27 @@ static bool skips_stored(const struct undo_cursor *cursor)
         is_passed(cursor, cursor->stored_key);
 }
 
+/* The store must have an entry. */
+static bool is_saved_first(const struct undo_cursor *cursor)
+{
+    return cursor->heap.count > 0 &&
+        bytes_compare(buffer_view(&cursor->heap.at->key), cursor->stored_key) <= 0;
+}
+
 enum err undo_cursor_next(
     struct undo_cursor *cursor, struct bytes *key_out, struct value *value_out)
 {
     const struct undo_log *log = cursor->log;
     if (cursor->store == NULL) TRY(resume(cursor));
-    while (skips_stored(cursor))
-        cursor->found = log->ops->cursor_next(cursor->store, &cursor->stored_key, &cursor->stored);
-    bool has_stored = cursor->found == OK || cursor->found == ERR_CORRUPT;
-    if (!has_stored && cursor->found != ERR_NOT_FOUND) return cursor->found;
     const struct head *top = cursor->heap.at;
     while (cursor->heap.count > 0 && is_passed(cursor, buffer_view(&top->key)))
         TRY(advance_top(cursor));
-    bool is_saved = cursor->heap.count > 0 &&
-        (!has_stored || bytes_compare(buffer_view(&top->key), cursor->stored_key) <= 0);
+    /* what is skipped beyond the next saved key would be read again after each pause */
+    while (skips_stored(cursor) && !is_saved_first(cursor))
+        cursor->found = log->ops->cursor_next(cursor->store, &cursor->stored_key, &cursor->stored);
+    bool has_stored = cursor->found == OK || cursor->found == ERR_CORRUPT;
+    if (!has_stored && cursor->found != ERR_NOT_FOUND) return cursor->found;
+    bool is_saved = has_stored ? is_saved_first(cursor) : cursor->heap.count > 0;
     if (!is_saved && !has_stored) {
         bool lacks_keys =
             cursor->is_whole && cursor->returned < log->ranges[cursor->range].keys_least;

@@ -296,3 +296,40 @@ Test(large_store, a_paused_backup_does_not_keep_pages_from_reuse)
     image_cursor_close(&cursor);
     image_close(image);
 }
+
+static unsigned entries_read;
+
+static enum err count_next(void *cursor, struct bytes *key_out, struct value *value_out)
+{
+    entries_read++;
+    return kv_lmdb.cursor_next(cursor, key_out, value_out);
+}
+
+Test(large_store, a_backup_that_pauses_passes_each_overwritten_key_only_once)
+{
+    static struct kv_ops counting;
+    struct image *image;
+    struct image_cursor cursor;
+    struct bytes key;
+    struct value value;
+    counting = kv_lmdb;
+    counting.cursor_next = count_next;
+    store.kv = &counting;
+    harness_open(&store, folder);
+    put_texts(TEXTS, 100);
+    cr_assert_eq(image_open(store.engine, &image), OK);
+    harness_checkpoint(&store);
+    image_fix(image);
+    put_texts(TEXTS, 50);
+    cr_assert_eq(image_cursor_open(image, 1, bytes_of(NULL, 0), &cursor), OK);
+    entries_read = 0;
+    for (unsigned i = 0; i < TEXTS; i++) {
+        cr_assert_eq(image_cursor_next(&cursor, &key, &value), OK);
+        undo_log_pause(image_undo_log(image));
+        cr_assert(bytes_equal(value.bytes, text_of(i, 100)), "%u", i);
+    }
+    cr_assert_eq(image_cursor_next(&cursor, &key, &value), ERR_NOT_FOUND);
+    cr_assert_leq(entries_read, 2 * TEXTS);
+    image_cursor_close(&cursor);
+    image_close(image);
+}
