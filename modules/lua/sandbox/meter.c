@@ -19,6 +19,9 @@ enum {
     INTERVAL_BYTES = 16 << 20
 }; /* that the instructions between two hooks may go through, about */
 
+/* With so large a heap, the clock is read after at most so many allocations. */
+enum { LARGE_HEAP_BYTES = 16 << 20, LARGE_HEAP_LOOK_BLOCKS = 8 };
+
 uint64_t meter_elapsed_ns(const struct meter *meter)
 {
     const struct clock *clock = meter->limits->clock;
@@ -126,6 +129,9 @@ static bool may_grow(struct meter *meter, size_t more)
         return false;
     }
     meter->steps += (int64_t)(1 + more / METER_STEP_BYTES);
+    /* After a large collection each malloc() may sort freed blocks for milliseconds. It holds a lock meanwhile that
+     * the watchdog needs, so this thread must send the keepalives itself. */
+    if (meter->used > LARGE_HEAP_BYTES) meter->look_at -= METER_LOOK_STEPS / LARGE_HEAP_LOOK_BLOCKS;
     return meter->steps <= meter->look_at || may_go_on(meter);
 }
 
