@@ -25,6 +25,7 @@ MEMORY = 256 << 20
 VALUE_SIZE = 4096
 KEYS = 3 * MEMORY // 2 // VALUE_SIZE
 PASSWORD = "a password of this test alone"
+LOCAL_AUTHORITIES = "/usr/local/share/ca-certificates"  # the build may reach conda-forge through the machine's proxy
 
 
 def call(*command: str) -> str:
@@ -40,7 +41,10 @@ def built_image() -> Iterator[tuple[str, Any]]:
     os.chmod(folder, 0o755)  # apt downloads as a user of its own
     buildah = ["buildah", "--root", folder + "/images", "--runroot", folder + "/run", "--storage-driver", "vfs"]
     base = call(*buildah, "from", "scratch")
-    call("debootstrap", "--variant=minbase", "bookworm", call(*buildah, "mount", base), *os.environ.get("DEBIAN_MIRROR", "").split())
+    root = call(*buildah, "mount", base)
+    call("debootstrap", "--variant=minbase", "bookworm", root, *os.environ.get("DEBIAN_MIRROR", "").split())
+    if os.path.isdir(LOCAL_AUTHORITIES):
+        shutil.copytree(LOCAL_AUTHORITIES, root + LOCAL_AUTHORITIES)
     call(*buildah, "config", "--env", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)
     call(*buildah, "commit", "--rm", base, "docker.io/library/debian:12-slim")
     micromamba = call(*buildah, "from", "scratch")
