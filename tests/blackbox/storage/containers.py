@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import KEEP_LEADER, Cluster, ClusterNode, number  # noqa: E402
 from lib import Client, ConnectionLost, check, eventually, expect_outage, main, skip, take_seed  # noqa: E402
 
-TEST_LABELS = ["long", "serial"]
+TEST_LABELS = ["long", "serial", "disk"]  # files on tmpfs would count as the containers' memory
 
 LIMIT = 256 << 20
 MEGABYTES = (1, 2, 3, 5, 8, 12, 16, 17, 23, 30)

@@ -97,6 +97,7 @@ def test_a_large_write_takes_the_space_that_the_store_has_reserved() -> None:
         check(node.start().client().must("GET", "large") == value)
 
 
+@labels("serial")
 def test_a_follower_logs_a_large_write_in_the_space_that_its_store_has_reserved() -> None:
     with volume(1900) as one, volume(1900) as two, Cluster(0, args=["--client-memory", "1GiB"], settle=False) as cluster:
         for data in (one, two):
