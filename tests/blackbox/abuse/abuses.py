@@ -378,7 +378,7 @@ def descriptions(target):
 
 @listed(HEAVY)
 def list_of_clients(target):
-    for _ in range(min(target.crowd, 8500)):  # 2.7 MB; CLIENT_MEMORY allows no reply above 3 MB
+    for _ in range(min(target.crowd, 8000)):  # 2.5 MB; their connections leave 2.8 MB of CLIENT_MEMORY for a reply
         target.dial(target.resp)
     return target.repeat(["CLIENT", "LIST"])
 

@@ -124,8 +124,7 @@ def test_strangers():
 
 
 def test_strangers_at_the_ports_of_tls():
-    os.sched_setaffinity(0, PROCESSORS[:1])  # for the node
-    with tls_abuses.node(*ARGS) as node:
+    with tls_abuses.node(*ARGS, wrapper=PINNED) as node:
         table("strangers, TLS", node, tls_abuses.ALL, locked=True)
 
 

@@ -12,8 +12,8 @@ from lib import check
 ALL = []
 
 
-def node(*args):
-    return tls.tls_node(*abuses.LOCKED, *args)
+def node(*args, **options):
+    return tls.tls_node(*abuses.LOCKED, *args, **options)
 
 
 def newcomers_get_in(started):

@@ -65,10 +65,10 @@ def files(name):
     return ["--tls-cert", path(name + ".crt"), "--tls-key", path(name + ".key")]
 
 
-def tls_node(*args, name="server", env=None):
+def tls_node(*args, name="server", env=None, wrapper=()):
     issue("server", issue("ca"))
     ports = [part for flag in ("--tls-listen", "--tls-http") if flag not in args for part in (flag, "127.0.0.1:0")]
-    return Node(args=SMALL + ports + (files(name) if "--tls-cert" not in args else []) + list(args), env=env)
+    return Node(args=SMALL + ports + (files(name) if "--tls-cert" not in args else []) + list(args), env=env, wrapper=wrapper)
 
 
 def port_of(node, door="resp"):
