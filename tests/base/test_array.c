@@ -64,14 +64,14 @@ Test(array, stays_as_it_was_without_memory)
 Test(array, says_that_there_is_no_memory)
 {
     struct huge {
-        uint8_t bytes[PTRDIFF_MAX / 2];
+        uint8_t bytes[PTRDIFF_MAX / 8]; /* clang allows no larger type */
     };
-    ARRAY(struct huge) array = {0};
+    ARRAY(struct huge) array = {.count = 8, .capacity = 8};
     cr_assert_null(ARRAY_ADD(&array));
-    cr_assert_eq(array.count + array.capacity, 0);
-    RING(struct huge) ring = {0};
+    cr_assert(array.count == 8 && array.capacity == 8);
+    RING(struct huge) ring = {.count = 8, .capacity = 8};
     cr_assert_null(RING_ADD(&ring));
-    cr_assert_eq(ring.count + ring.capacity, 0);
+    cr_assert(ring.count == 8 && ring.capacity == 8);
 }
 
 Test(ring, gives_back_in_order)
