@@ -171,12 +171,13 @@ def test_a_script_runs_once_unless_a_result_needs_a_build():
             client.must("SADD", "two" if i < 2 else "large", random.randbytes(MB))
         copies = "for i = 1, 100 do redis.call('copy', 'two', %s, 'replace') redis.call('sunionstore', %s, 'two') end return 1"
         check(runs_of(copies % ("'tmp'", "'tmp'")) == (1, 1))
-        reply, runs = runs_of(copies % ("'a' .. i", "'b' .. i"))
-        check(isinstance(reply, RespError) and "nothing was changed" in str(reply) and runs <= 20, reply, runs)
         reply, runs = runs_of("for i = 1, 100 do redis.call('sunionstore', 'a' .. i, 'two') end")
         check(isinstance(reply, RespError) and runs == 1, reply, runs)
         reply, runs = runs_of([("SUNIONSTORE", f"a{i}", "two") for i in range(100)])
         check(isinstance(reply, RespError) and runs == 1, reply, runs)
+        # later commands wait for what this script leaves of its builds, and then run again
+        reply, runs = runs_of(copies % ("'a' .. i", "'b' .. i"))
+        check(isinstance(reply, RespError) and "nothing was changed" in str(reply) and runs <= 20, reply, runs)
         check(runs_of("for i = 1, 3 do redis.call('copy', 'large', i) end return redis.call('scard', 3)")[0] == 18)
         commands = [("COPY", "large", key) for key in "xyz"] + [("LTRIM", key, 0, 0) for key in "xyz"]
         check(client.pipeline([("MULTI",), *commands, ("EXEC",)])[-1][:3] == [1, 1, 1])
