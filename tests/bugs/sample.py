@@ -7,7 +7,8 @@ import planted
 
 OF_A_FOLDER = 1
 CHANGED_MAX = 8  # or the default run would grow until the next release
-SLOW = {10, 41, 105, 254, 518}  # their checks wait for what does not come, or calculate for seconds
+# their checks wait for what does not come, or calculate for seconds
+SLOW = {10, 12, 41, 105, 254, 518, 10222, 10306, 10310, 10312}
 
 
 def git(source, *words):
@@ -25,12 +26,12 @@ def text_of(function):
 
 def changed_since(source, release, by_name):
     """The functions that are not in the release, wherever they stood there."""
-    paths = (git(source, "diff", "--name-only", "--no-renames", release, "--", *planted.FOLDERS) or "").split("\n")
-    before = set()
-    for path in paths:
-        if path.endswith((".c", ".h")):
-            text = git(source, "show", "%s:%s" % (release, path)) or ""
-            before.update(text_of(function) for function in planted.functions_of(path, text))
+    def differing(*options):
+        return (git(source, "diff", "--name-only", "--no-renames", *options, release, "--", *planted.FOLDERS) or "").split()
+
+    paths = set(differing())
+    old = ["%s:%s" % (release, path) for path in differing("--diff-filter=a") if path.endswith((".c", ".h"))]
+    before = {text_of(function) for function in planted.functions_of("", git(source, "show", *old) if old else "")}
     return {(function.path, function.first) for functions in by_name.values() for function in functions
             if function.path in paths and text_of(function) not in before}
 

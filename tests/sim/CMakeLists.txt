@@ -3,7 +3,7 @@ unit_test(test_serial USES sim_check SUITES serial)
 unit_test(test_sim_clock USES sim_world SUITES sim_clock)
 unit_test(test_sim_net USES sim_lib SUITES sim_net LABELS search)
 unit_test(test_directory USES sim_directory SUITES directory LABELS search)
-unit_test(test_span USES sim_directory SUITES span)
+unit_test(test_span USES sim_directory SUITES span LABELS search)
 # one thread and much work: nothing for ThreadSanitizer, and a smaller campaign under AddressSanitizer
 if(NOT DURAMEN_SANITIZE MATCHES "thread")
   if(DURAMEN_SANITIZE)

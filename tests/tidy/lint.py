@@ -24,7 +24,7 @@ from typing import Callable, NamedTuple
 
 from tidy import listed
 
-LINTED = "45b98343c7383decbf9552bc27ff93a1d1333b8d"  # a commit whose files have all passed; move it forward with each release
+LINTED = "87fdcb3d1f2d0b6e57db9fef4e5a8d2c91fb5809"  # a commit whose files have all passed; move it forward with each release
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.dirname(os.path.dirname(HERE))
 NPM_FOLDER = os.path.join(SOURCE, "build", "linters")

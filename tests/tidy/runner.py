@@ -12,9 +12,9 @@ import textwrap
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "blackbox"))
 sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from catalog import BANK_SLICES  # noqa: E402
-from lib import DURAMEN, SOURCE, check, eventually, labels, main, temp_folder  # noqa: E402
+from lib import DURAMEN, SOURCE, check, eventually, main, temp_folder  # noqa: E402
 
-TEST_LABELS = ["quick"]
+TEST_LABELS = ["long"]
 
 RUNNER = ("run.py", "catalog.py", "frozen.py", "job.py", "results.py", "summary.py", "tidy/tidy.py", "blackbox/lib.py",
           "blackbox/verdict.py")
@@ -261,7 +261,6 @@ def test_the_default_run_takes_one_test_of_a_long_script_after_its_libraries() -
     project.run("default", "one", "--install", "apps", passed=1)
 
 
-@labels("long")
 def test_a_change_reopens_only_the_tests_that_it_can_affect() -> None:
     project = Project("""
         def test_plain(): pass
@@ -299,7 +298,6 @@ def test_a_change_reopens_only_the_tests_that_it_can_affect() -> None:
     project.run("long", failed=1)
 
 
-@labels("long")
 def test_the_long_run_stays_on_its_commit_through_edits_and_a_kill() -> None:
     project = Project("""
         def test_fails_once(): check(runs("fails") > 1)

@@ -68,6 +68,7 @@ def forget(path):
     os.close(handle)
 
 
+@labels("long")
 def test_what_is_not_in_memory_is_read_ahead():
     # a file system in memory would have all of it there
     with tempfile.TemporaryDirectory(dir="/var/tmp", prefix="duramen-test-") as parent:

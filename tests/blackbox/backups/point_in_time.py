@@ -61,6 +61,7 @@ def fill(client: Client) -> None:
     client.must("HEXPIRE", "hash", 9999, "FIELDS", 1, f"member-{0:020}")
 
 
+@labels("long")
 def test_the_page_about_flushall() -> None:
     page, place = read(SOURCE + "/docs/operations/flushall.md").decode(), temp_folder()
     start, listing, *repairs = (shlex.split(line.replace("/backup", place))[1:] for line in re.findall(r"^ *(duramen .*)", page, re.M))
@@ -573,6 +574,7 @@ def check_s3_faults(*first: Any) -> None:
         must("verify", place, code=1, says="AWS_SECRET_ACCESS_KEY")
 
 
+@labels("long")
 def test_s3_fails_in_many_ways() -> None:
     check_s3_faults()
 

@@ -7,8 +7,10 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import s3_servers  # noqa: E402
 from backup_tools import TINY, must  # noqa: E402
-from lib import Node, check, labels, main  # noqa: E402
+from lib import Node, check, main  # noqa: E402
 from redis_peers import Background, duramen, shipped  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 PLACE = "s3://bucket/prefix"
 
@@ -78,7 +80,6 @@ def make_chain_with_drop(node: Node, s3: s3_servers.Mock) -> list[str]:
     return kept
 
 
-@labels("long")
 def test_a_kill_leaves_a_sound_store_behind_a_backup_from_before_a_drop() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         kept = make_chain_with_drop(node, s3)
@@ -97,7 +98,6 @@ def test_a_kill_leaves_a_sound_store_behind_a_backup_from_before_a_drop() -> Non
             check(stored(s3, "log") == segments and not stored(s3, "removing"), list(s3.objects))
 
 
-@labels("long")
 def test_a_kill_leaves_a_sound_store_if_the_backup_from_before_a_drop_has_no_log() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         node.client().must_all([("SET", i, i) for i in range(100)])
@@ -109,7 +109,6 @@ def test_a_kill_leaves_a_sound_store_if_the_backup_from_before_a_drop_has_no_log
             must("verify", PLACE, says="sound")
 
 
-@labels("long")
 def test_a_kill_leaves_a_sound_store_when_the_backup_from_before_a_drop_goes() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         old = make_chain_with_drop(node, s3)[0]
@@ -122,7 +121,6 @@ def test_a_kill_leaves_a_sound_store_when_the_backup_from_before_a_drop_goes() -
         must_leave_one_backup(node, s3)
 
 
-@labels("long")
 def test_segments_are_removed_as_their_locks_end() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         make_chain(node, s3, 3)
@@ -150,7 +148,6 @@ def test_a_legal_hold_keeps_only_its_segment() -> None:
             must_leave_one_backup(node, s3)
 
 
-@labels("long")
 def test_a_segment_that_cannot_be_removed_keeps_no_other() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         make_chain(node, s3, 2)
@@ -163,7 +160,6 @@ def test_a_segment_that_cannot_be_removed_keeps_no_other() -> None:
             check(stored(s3, "log") == [first] and len(stored(s3, "removing")) == 1, list(s3.objects))
 
 
-@labels("long")
 def test_a_locked_marker_is_no_obstacle() -> None:
     """All due files are unlocked, as with a lock that is shorter than the retention."""
     with Node(args=TINY) as node, s3_servers.mock() as s3:
@@ -190,7 +186,6 @@ def test_a_locked_marker_hides_no_loss_of_a_later_backup() -> None:
         must_miss(s3, s3.objects, stored(s3, "backup")[0])
 
 
-@labels("long")
 def test_the_marker_stays_after_a_removal_with_an_unknown_outcome() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         make_chain(node, s3, 2)
@@ -201,7 +196,6 @@ def test_the_marker_stays_after_a_removal_with_an_unknown_outcome() -> None:
         must("verify", PLACE, says="sound")
 
 
-@labels("long")
 def test_a_higher_keep_after_a_kill_leaves_a_sound_store() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         make_chain_with_drop(node, s3)

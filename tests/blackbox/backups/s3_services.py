@@ -15,6 +15,8 @@ from backup_tools import TINY, crc32c, listed, must, stamp, time_of  # noqa: E40
 from lib import Node, check, in_time, labels, main, run, temp_folder  # noqa: E402
 from redis_peers import Background, duramen, read, shipped  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 PLACE = "s3://bucket/prefix"
 
 
@@ -155,7 +157,6 @@ def test_passing_faults_of_sts_are_waited_for() -> None:
         must("verify", PLACE, code=1, says="trust policy")
 
 
-@labels("long")
 def test_a_slow_completion_is_waited_for() -> None:
     completions = []
     with Node(args=TINY) as node, s3_servers.mock() as s3:
@@ -187,7 +188,6 @@ def test_the_rules_of_services() -> None:
             must("verify", place, code=1, says=says)
 
 
-@labels("long")
 def test_an_archived_backup_and_parallel_downloads() -> None:
     with Node(args=TINY) as node, s3_servers.mock() as s3:
         duramen(node, "backup", "--dir", PLACE)
@@ -221,7 +221,7 @@ def add_pieces(s3: s3_servers.Mock, count: int) -> None:
         s3.objects[name] = add_block(data, checksum, 3, 2, struct.pack("<QQQ", 0, 2, len(data)))[0]
 
 
-@labels("long", "serial")
+@labels("serial")
 def test_six_hours_of_log() -> None:
     with s3_servers.mock() as s3:
         with Node(args=TINY) as node, Background(node, "backup", "--continuous", "--dir", PLACE) as backup:

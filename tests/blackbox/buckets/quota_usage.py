@@ -9,6 +9,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, Node, RespError, check, eventually, main  # noqa: E402
 from lib import run, temp_folder  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 ELEMENT = "x" * 100
 COUNT = 2000
 BUILDERS = {

@@ -100,7 +100,7 @@ def workers_leave(leader: Node, runner: Client, doors: list[tuple[Node, Callable
     check(not lost or not left_in_time, "jobs were popped for workers that had left", lost)
 
 
-@labels("io", "epoll")
+@labels("long", "io", "epoll")
 def test_a_single_node_pops_nothing_for_workers_that_have_left() -> None:
     pki = Pki()
     with Node(args=pki.serve()) as node, node.client() as runner:
@@ -133,6 +133,7 @@ def waiters_keep_their_order(cluster: Cluster) -> None:
     check([waiter.read()[1] for waiter in waiters] == [b"1", b"2", b"3"])
 
 
+@labels("long")
 def test_waiters_keep_their_order() -> None:
     with Cluster(args=KEEP_LEADER) as cluster:
         waiters_keep_their_order(cluster)
@@ -303,6 +304,7 @@ def count_messages(subscriber: Client) -> int | None:
 FLOOD = [("PUBLISH", "prices", bytes(100_000))] * 200  # more than a node keeps for a hung peer
 
 
+@labels("long")
 def test_publishers_wait_for_a_busy_node() -> None:
     with Cluster(args=KEEP_LEADER) as cluster:
         leader, near, _ = roles(cluster)

@@ -11,6 +11,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster, answered, range_of  # noqa: E402
 from lib import Node, RespError, check, eventually, in_time, labels, main, run, temp_folder  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 COUNT = 1000000
 HALF = COUNT // 2
 SECONDS = 300
@@ -137,7 +139,7 @@ def test_a_build_notices_a_new_source_and_holds_writers():
         check(client.read() == count + 2, "a write to a source did not wait for the union")
 
 
-@labels("long", "serial")
+@labels("serial")
 def test_a_result_without_room_stops_counting_at_once():
     def used():
         return int(client.must("INFO", "memory").split(b"used_memory:")[1].split()[0]) >> 20
@@ -210,7 +212,7 @@ def use_lists_and_streams(client, beside):
     check(client.must("XLEN", "{t}x") == 10 == client.must("XPENDING", "{t}x", "g")[0])
 
 
-@labels("long", "serial")
+@labels("serial")
 def test_on_one_node():
     with Node() as node:
         with node.client(SECONDS) as client:
@@ -227,7 +229,7 @@ def roles(cluster):
     return (leader, *(node for node in cluster if node is not leader))
 
 
-@labels("long", "serial", "spread")
+@labels("serial", "spread")
 def test_through_three_nodes():
     with Cluster() as cluster:
         leader, first, second = roles(cluster)
@@ -236,7 +238,7 @@ def test_through_three_nodes():
         use_lists_and_streams(leader.client(SECONDS), first)
 
 
-@labels("long", "serial", "spread")
+@labels("serial", "spread")
 def test_the_leader_dies_during_a_union():
     with Cluster() as cluster:
         leader, first, _ = roles(cluster)
@@ -276,7 +278,7 @@ def restore_during_a_purge(leader, entry):
     verify(leader)
 
 
-@labels("long", "serial", "spread")
+@labels("serial", "spread")
 def test_a_restore_restarts_a_purge():
     for count in (1, 3):
         with Cluster(count) as cluster:
@@ -284,7 +286,7 @@ def test_a_restore_restarts_a_purge():
             restore_during_a_purge(nodes[0], nodes[-1])
 
 
-@labels("long", "serial", "spread")
+@labels("serial", "spread")
 def test_long_commands_wait_for_their_turn_without_working():
     for count in (1, 3):
         with Cluster(count) as cluster:
@@ -304,7 +306,7 @@ def test_long_commands_wait_for_their_turn_without_working():
             check(union.read() == COUNT and removal.read() == HALF)
 
 
-@labels("long", "serial")
+@labels("serial")
 def test_many_inputs():
     keys = ["s%d" % i for i in range(10000)]
     script = "local a = {} for i = 1, 100 do a[i] = 'm' .. 10000000 + ARGV[1] + i - 1 end redis.call('sadd', KEYS[1], unpack(a))"
@@ -316,7 +318,7 @@ def test_many_inputs():
         check(timed(client, "ZDIFF", len(keys), "u", *keys[1:], "WITHSCORES")[-2:] == [b"m10000099", b"1"])
 
 
-@labels("long", "serial")
+@labels("serial")
 def test_what_cannot_run_in_the_background_runs_in_one_piece():
     script = "local t = redis.call('time') return redis.call('zrangestore', 'o', 'z', '-inf', t[1] .. t[2], 'byscore')"
     with Node(args=("--memory", "64MiB")) as node, node.client(SECONDS) as client:

@@ -7,7 +7,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import ConnectionLost, Node, RespError, check, eventually, in_time, main  # noqa: E402
+from lib import ConnectionLost, Node, RespError, check, eventually, in_time, labels, main  # noqa: E402
 
 TEST_LABELS = ["quick", "io", "confined"]
 
@@ -190,6 +190,7 @@ def test_a_write_that_is_too_large_changes_nothing():
         check(client.cmd("PING") == "PONG")
 
 
+@labels("long")
 def test_writes_much_larger_than_their_arguments_ask_for_room():
     """COPY, EXPIRE and SETRANGE take few bytes from the client and write many."""
     size = 8 << 20
@@ -290,6 +291,7 @@ def test_a_cursor_can_be_used_again_and_an_unknown_one_is_refused():
             check(reply == RespError("ERR invalid cursor"), unknown, reply)
 
 
+@labels("long")
 def test_cursors_that_were_not_used_for_long_are_forgotten_first():
     with Node(args=NODE) as node:
         client = node.client()

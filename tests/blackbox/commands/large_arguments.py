@@ -8,6 +8,8 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Node, RespError, check, eventually, in_time, labels, main, run  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 MIB = 1 << 20
 FILLS = {
     "hash": (lambda key, i, value: ("HSET", key, i, value), ("HGETALL",)),
@@ -95,7 +97,7 @@ def test_a_quota_counts_the_renamed_collection_once():
         check(client.must("EXISTS", "cold", "c") == 2, "the copy has evicted a key")
 
 
-@labels("long", "spread")
+@labels("spread")
 def test_a_crash_during_the_copy_leaves_nothing_behind():
     with Node() as node:
         with node.client() as client, node.client() as other:

@@ -253,6 +253,7 @@ def test_a_cursor_survives_other_scans():
         check(slow.must("SCAN", kept)[1])
 
 
+@labels("long")
 def test_large_values_survive_backup_and_export():
     folder, value = temp_folder(), random.Random(3).randbytes(18 * MB)
     reads = [("GET", "s"), ("LRANGE", "l", 0, -1), ("GET", "bits")]

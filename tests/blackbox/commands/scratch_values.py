@@ -124,6 +124,7 @@ def test_what_is_trimmed_is_not_logged():
         verify(node)
 
 
+@labels("long")
 def test_scratch_values_do_not_add_up_to_a_limit():
     bitop = "for i = 1, 100 do redis.call('bitop', 'not', ARGV[1] .. i * ARGV[2], 'bits') %s end redis.call('del', 'tmp0')"
     with Node(args=SMALL) as node, node.client() as client:

@@ -105,6 +105,7 @@ def test_a_feed_that_was_away_gets_the_values_of_all_writers():
         must_run("verify", node.data)  # no page is orphaned
 
 
+@labels("long")
 def test_values_outlast_a_failover_and_a_restart_of_all_nodes():
     with Cluster(3) as cluster:
         leader = cluster.leader_of("{t}")
@@ -137,6 +138,7 @@ def set_first_bits(client, keys):
     client.must_all([("MULTI",), *(("SETBIT", key, 0, 1) for key in keys), ("EXEC",)])
 
 
+@labels("long")
 def test_a_transaction_without_room_for_all_values_commits():
     with Node(args=("--client-memory", "32MiB")) as node, node.client() as client:
         values = fill_bitmaps(client, 20, 2 * MIB)
@@ -151,6 +153,7 @@ def test_a_transaction_without_room_for_all_values_commits():
                 check(value_of(event) == values[event["key"]], event["key"])
 
 
+@labels("long")
 def test_a_transaction_logs_each_value_once():
     script = "for i = 1, 100000 do redis.call('SETBIT', KEYS[1], 0, i % 2) end"
     with Node() as node, node.client() as client:

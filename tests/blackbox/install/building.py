@@ -8,7 +8,9 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from lib import SOURCE, check, labels, main, temp_folder  # noqa: E402
+from lib import SOURCE, check, main, temp_folder  # noqa: E402
+
+TEST_LABELS = ["long"]
 
 
 def call(*command, succeeds=True, cwd=None, **variables):
@@ -114,7 +116,6 @@ def test_cmake_refuses_an_old_compiler():
         check(("GCC 16 or clang 22" if is_refused else "it goes on") in output, name, version, output)
 
 
-@labels("long")
 def test_another_distribution_is_told_what_it_lacks_or_builds():
     tools = folder_with({})
     for name in os.listdir("/usr/bin"):
@@ -145,7 +146,6 @@ def test_another_distribution_is_told_what_it_lacks_or_builds():
     check("group docs" in call(tree / "scripts/install-deps", "docs", succeeds=False, **system))
 
 
-@labels("long")
 def test_a_warning_stops_only_the_build_of_the_tests():
     """The real presets, Makefile and scripts/run build a small program, each in the folder that the tests have configured."""
     tree = folder_with({

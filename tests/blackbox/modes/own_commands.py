@@ -7,7 +7,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Cluster  # noqa: E402
-from lib import Node, RespError, check, eventually, in_time, main, skip  # noqa: E402
+from lib import Node, RespError, check, eventually, in_time, labels, main, skip  # noqa: E402
 
 TEST_LABELS = ["quick"]
 
@@ -52,6 +52,7 @@ def test_a_right_and_its_epochs():
         check(other.must("INCR", "a") == 3)
 
 
+@labels("long")
 def test_epochs_are_numbers_that_any_reader_of_json_has():
     with Node(args=["--ranges", "16384", "--deadline-ms", "60000"]) as node:  # the first sync has an entry of every range
         check(directory(node).must("OWN", "a") < 1 << 53)

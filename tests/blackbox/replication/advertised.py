@@ -16,7 +16,7 @@ from lib import Client, Node, RespError, check, eventually, main, run, skip, tem
 from pki import Pki, tls_port  # noqa: E402
 from redis_peers import free_port  # noqa: E402
 
-TEST_LABELS = ["cluster"]
+TEST_LABELS = ["long", "cluster"]
 
 OUTSIDE = "127.0.0.2"
 FLAGS = {"resp": "--listen", "http": "--http", "peer": "--peer"}

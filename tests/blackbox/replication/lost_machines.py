@@ -112,6 +112,7 @@ def test_majority_of_four_is_gone() -> None:
     follow_the_manual(4)
 
 
+@labels("long")
 def test_majority_of_five_is_gone() -> None:
     follow_the_manual(5)
 
@@ -378,6 +379,7 @@ def test_lowering_keeps_the_majority_if_a_member_has_just_gone_silent() -> None:
         eventually(lambda: voters(cluster[0]) == [{"n1", "n2"}] * (RANGES + 1), what="the others have all ranges")
 
 
+@labels("long")
 def test_settings_raise_replicas_until_the_command_decides() -> None:
     def restart(node: ClusterNode, *args: object) -> None:
         node.term()

@@ -9,6 +9,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import Client, Node, RespError, check, eventually, main  # noqa: E402
 from shop import stop_and_verify  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 SMALL = ("--client-memory", "48mb", "--memory", "96mb")
 
 

@@ -18,6 +18,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from lib import (  # noqa: E402
     EXIT_FAILED, EXIT_USAGE, Client, ConnectionLost, Node, RespError, check, eventually, main, run, skip, temp_folder)
 
+TEST_LABELS = ["long"]
+
 SMALL = ["--ranges", "4", "--log-bytes", "256MiB"]
 VERSIONS = (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)
 CA, DAY = "basicConstraints=critical,CA:true", 86400

@@ -14,6 +14,8 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import Client, Node, NodeExited, check, eventually, main, private, temp_folder  # noqa: E402
 from lib import SOURCE, run, skip  # noqa: E402
 
+TEST_LABELS = ["long"]
+
 SMALL = ["--memory", "64MiB", "--log-bytes", "256MiB"]
 MS_BIND = 4096
 

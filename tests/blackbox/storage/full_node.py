@@ -152,6 +152,7 @@ def test_forwarded_replies_of_every_kind_wait_for_memory() -> None:
     ask_at_once(["a pipeline", "a script", "a transaction", "several keys"])
 
 
+@labels("long")
 def test_values_over_http_wait_for_memory() -> None:
     value = os.urandom(VALUE_BYTES)
     with follower_of_three(*SMALL_POOL) as (cluster, follower):
@@ -213,6 +214,7 @@ def stalled_checkpoints() -> Iterator[tuple[Cluster, contextlib.ExitStack]]:
         yield cluster, stack
 
 
+@labels("long")
 def test_transactions_wait_for_a_checkpoint_and_reads_do_not() -> None:
     turns = 8  # of 3 MB each, which no two memtables hold
 

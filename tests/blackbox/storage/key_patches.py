@@ -132,6 +132,7 @@ def own_memory(node: Node) -> int:
         return next(int(line.split()[1]) << 10 for line in status if line.startswith("RssAnon:"))
 
 
+@labels("long")
 def test_an_expiry_copies_no_value_also_beside_a_long_script() -> None:
     sessions = {f"session:{i}": f'{{"user":{i}}}' * 2000 if i % 2 else os.urandom(10000).hex() for i in range(1500)}
     slow = "for _, key in ipairs(KEYS) do redis.call('PERSIST', key) end for i = 1, 3e7 do end return redis.call('GET', KEYS[1])"

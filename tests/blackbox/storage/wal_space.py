@@ -56,7 +56,6 @@ def compact_and_fill_the_disk(node: Node) -> None:
         os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(node.data).free)
 
 
-@labels("default")
 def test_spare_files_give_way_to_data_and_no_write_is_refused() -> None:
     with volume(600) as data, Node(data=data, args=["--memory", "96MiB"]) as node:
         client = node.client()

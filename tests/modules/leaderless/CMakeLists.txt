@@ -1,6 +1,6 @@
 unit_test(test_gossip_record SOURCES test_gossip_record.c laws.c USES modules_leaderless_gossip SUITES gossip_record)
 unit_test(test_gossip_histories SOURCES test_gossip_histories.c laws.c USES modules_leaderless_gossip SUITES gossip_histories LABELS search)
 unit_test(test_quorum_histories SOURCES test_quorum_histories.c played_nodes.c USES modules_leaderless_replica sim_check SUITES quorum_histories LABELS search long)
-unit_test(test_gossip_nodes SOURCES test_gossip_nodes.c played_nodes.c USES modules_leaderless_replica SUITES gossip_nodes)
+unit_test(test_gossip_nodes SOURCES test_gossip_nodes.c played_nodes.c USES modules_leaderless_replica SUITES gossip_nodes LABELS search)
 unit_test(test_clear USES commands SUITES clear)
 unit_test(test_quorum USES modules_leaderless_quorum SUITES quorum)
