@@ -71,6 +71,7 @@ enum step_kind {
     STEP_ALTER,
     STEP_FLUSH,
     STEP_PURGE,
+    STEP_USE_INDEX, /* FT.DROPINDEX, or a search whose result is not compared */
     STEP_LIFT_QUOTA,
     STEP_QUERY,
     STEP_CENSUS
@@ -330,7 +331,7 @@ static void add_drop(struct actor *actor, bool purges)
     struct searchers *all = actor->state;
     uint32_t index = draw_index(actor);
     all->indexes.at[index].may_be_dropped = true;
-    words_add_command(add_step(actor, purges ? STEP_PURGE : STEP_WRITE, index),
+    words_add_command(add_step(actor, purges ? STEP_PURGE : STEP_USE_INDEX, index),
         "FT.DROPINDEX i%u%s", index, purges ? " DD" : "");
 }
 
@@ -418,8 +419,8 @@ static void begin_round(struct actor *actor)
     const struct step *definition = add_definition(actor) ? &batch->steps[batch->count - 1] : NULL;
     /* a follower forwards this search with the definition, so it runs the backfill; later queries check the result */
     if (definition != NULL && below(actor, 2) == 0) {
-        words_add_command(
-            add_step(actor, STEP_WRITE, 0), "FT.SEARCH i%u * NOCONTENT", definition->number);
+        words_add_command(add_step(actor, STEP_USE_INDEX, definition->number),
+            "FT.SEARCH i%u * NOCONTENT", definition->number);
     }
     add_writes(actor, below(actor, 2));
     add_census(actor, all->round);
@@ -522,12 +523,25 @@ static bool is_refusal(struct searchers *all, struct bytes reply)
     return is_spread || actor_may_get(error);
 }
 
+static bool says_index_is_missing(struct bytes reply)
+{
+    return mentions(reply, "no such index") || mentions(reply, "Unknown index name");
+}
+
+/* Whether a census had the index before the actor's batch was sent, and nobody has dropped it. */
+static bool must_exist(const struct actor *actor, uint32_t index)
+{
+    const struct known_index *known = &((struct searchers *)actor->state)->indexes.at[index];
+    return !known->may_be_dropped && known->listed_at != 0 &&
+        known->listed_at <= batch_of(actor)->censuses;
+}
+
 /* An index makes no write fail, whatever its values. */
 static void check_write(struct actor *actor, struct bytes reply)
 {
     static const char *const usual[] = {"WRONGTYPE", "wrong Redis type", "no such key",
         "not an integer", "are the same", "created at the root", "key that doesn't exist",
-        "planned failure", "Unknown index name", "no such index", "Duplicate field"};
+        "planned failure"};
     if (reply.at[0] != '-' || is_refusal(actor->state, reply)) return;
     for (size_t i = 0; i < sizeof usual / sizeof *usual; i++) {
         if (mentions(reply, usual[i])) return;
@@ -543,8 +557,7 @@ static enum model_verdict judge(struct searchers *all, const struct census *cens
     if (is_refusal(all, reply)) return MODEL_ABSTAINS;
     if (!has_index(census, asked->index)) {
         snprintf(reason_out, MODEL_REASON_SIZE, "there is no such index");
-        bool says_so = mentions(reply, "no such index") || mentions(reply, "Unknown index name");
-        return says_so ? MODEL_AGREES : MODEL_DIFFERS;
+        return says_index_is_missing(reply) ? MODEL_AGREES : MODEL_DIFFERS;
     }
     enum model_verdict verdict = MODEL_DIFFERS;
     if (known->alter != ALTER_UNSENT)
@@ -609,7 +622,7 @@ static bool take_census(struct actor *actor, struct bytes reply, struct census *
         if (known->may_be_dropped) continue;
         bool is_listed = has_index(census_out, i);
         if (is_listed && known->listed_at == 0) known->listed_at = all->censuses;
-        if (!is_listed && known->listed_at != 0 && known->listed_at <= batch_of(actor)->censuses)
+        if (!is_listed && must_exist(actor, i))
             sim_cluster_violation(actor->cluster, "the index i%u is gone", i);
     }
     return true;
@@ -677,10 +690,17 @@ static void on_write(struct actor *actor, struct step step, struct bytes reply)
 {
     struct searchers *all = actor->state;
     bool is_done = reply.at[0] == '+';
-    check_write(actor, reply);
+    bool was_altered = step.kind == STEP_ALTER && mentions(reply, "Duplicate field");
+    bool names_index =
+        step.kind == STEP_ALTER || step.kind == STEP_PURGE || step.kind == STEP_USE_INDEX;
+    if (names_index && says_index_is_missing(reply)) {
+        if (must_exist(actor, step.number)) actor_violation(actor, reply, "this index exists");
+    } else if (!was_altered) {
+        check_write(actor, reply);
+    }
     if (step.kind == STEP_FLUSH) all->open_flushes -= is_done;
     if (step.kind == STEP_PURGE) batch_of(actor)->has_purged = is_done;
-    if (step.kind == STEP_ALTER && (is_done || mentions(reply, "Duplicate field")))
+    if (step.kind == STEP_ALTER && (is_done || was_altered))
         all->indexes.at[step.number].alter = ALTER_DONE;
     if (step.kind == STEP_LIFT_QUOTA && is_done && all->stage == STAGE_LIFT_QUOTA)
         all->stage = STAGE_QUERY_ALL;
