@@ -559,10 +559,18 @@ static bool is_numbered(const struct caller *caller, const struct part *part)
         (part->kind == PART_ENTRY && caller->operations[part->first].sequence > 0);
 }
 
+/* A member that was removed while it was down is refused at its next start. It exits before it has served a command. */
+static bool start_is_refused(const struct node *node)
+{
+    return node != NULL && node_refusal(node)[0] != '\0' && !node_is_announced(node);
+}
+
 void caller_lose(struct caller *caller)
 {
-    bool kills = caller->workload->cluster->nemesis.scenario.rates[SIM_FAULT_KILL] > 0;
-    if (caller->answered < caller->part_count && !kills)
+    const struct sim_cluster *cluster = caller->workload->cluster;
+    bool kills = cluster->nemesis.scenario.rates[SIM_FAULT_KILL] > 0;
+    if (caller->answered < caller->part_count && !kills &&
+        !start_is_refused(cluster->machines[caller->machine].node))
         check_plan(caller, bytes_of_text("the connection broke"));
     for (; caller->answered < caller->part_count; caller->answered++) {
         const struct part *part = &caller->parts[caller->answered];
