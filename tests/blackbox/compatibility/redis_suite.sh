@@ -129,6 +129,8 @@ if [ $suite = valkey ]; then
     # The suite wants to find its server, but starts none. Some blocks begin by tuning internals, such as hz.
     mkdir "$logs/tree/src" && ln -s /bin/false "$logs/tree/src/valkey-server" &&
         sed -i 's/r config set .param .val/catch {&}/' "$logs/tree/tests/support/server.tcl" || exit 1
+else
+    sed -i -f "$here/redis_suite_races.sed" "$logs/tree/tests/unit/"{pubsub,pubsubshard,type/list}.tcl || exit 1
 fi
 while read -r unit _ lines; do
     file=$logs/tree/tests/$unit.tcl
