@@ -413,7 +413,7 @@ def large_rows(lab: Any) -> Iterator[Any]:
 
     lab.stop_servers()
     with contextlib.ExitStack() as stack, on_core(-1):
-        stack.callback(functools.partial(shutil.rmtree, lab.path("container"), ignore_errors=True))
+        stack.callback(lambda: shutil.rmtree(lab.path("container"), ignore_errors=True))
         try:
             address = stack.enter_context(confined(lab, CONTAINER, start))
         except OSError as error:
