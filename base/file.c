@@ -8,9 +8,18 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/check.h"
+
 int file_open_folder(int at, const char *path)
 {
     return openat(at, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+int file_listing_fd(DIR *listing)
+{
+    int fd = dirfd(listing);
+    ASSERT(fd >= 0);
+    return fd;
 }
 
 int file_open_temporary(const char *folder)

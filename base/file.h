@@ -14,6 +14,8 @@
 int file_open_folder(int at, const char *path);
 /* Opens the directory for readdir(3), with extra `flags` for openat(2); NULL if that fails. */
 DIR *file_list_folder(int at, const char *path, int flags);
+/* The descriptor of an open listing. */
+int file_listing_fd(DIR *listing);
 /* Returns a descriptor of a new unnamed file in the directory, which disappears with the process; or -1. */
 int file_open_temporary(const char *folder);
 /* Makes creations, renames and removals in the directory durable. */

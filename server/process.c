@@ -126,7 +126,7 @@ static int give_folder(const struct process *process, const struct server_config
     if (mkdir(config->data, 0700) != 0 && errno != EEXIST) return 0; /* who opens it says why */
     DIR *folder = file_list_folder(AT_FDCWD, config->data, O_NOFOLLOW);
     if (folder == NULL) return 0;
-    int fd = dirfd(folder), code = 0;
+    int fd = file_listing_fd(folder), code = 0;
     if (fstat(fd, &status) == 0 && status.st_uid == 0 && (status.st_mode & S_ISVTX) == 0 &&
         is_empty(folder) && fchown(fd, process->uid, process->gid) != 0) {
         code = SERVER_FAIL(EXIT_FAILED, "%s cannot be handed over (chown) to --user %s: %m",

@@ -256,6 +256,7 @@ static struct early *find_slot(struct starting *starting)
         int more = victim == NULL ? 1 : counts[early->source] - counts[victim->source];
         if (more > 0 || (more == 0 && early->accepted_ns < victim->accepted_ns)) victim = early;
     }
+    ASSERT(victim != NULL); /* at most half of the slots wait */
     close_with(starting, victim, "");
     return victim;
 }

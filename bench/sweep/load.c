@@ -261,6 +261,7 @@ static void run(void)
 
 static void *read_input(size_t size)
 {
+    /* NOLINTNEXTLINE(clang-analyzer-optin.taint.TaintedAlloc): the sweep itself writes the plan */
     void *bytes = malloc(size);
     if (bytes == NULL || fread(bytes, 1, size, stdin) != size) fail("the plan is incomplete");
     return bytes;
@@ -286,6 +287,7 @@ int main(int argc, char **argv)
     samples = mmap(NULL, samples_size, PROT_READ, MAP_SHARED, file, 0);
     if (samples == MAP_FAILED) fail("cannot map the samples");
     if (fread(&plan, sizeof plan, 1, stdin) != 1) fail("the plan is incomplete");
+    if (plan.commands == 0) fail("the plan has no command");
     if (plan.clients > CLIENTS_MAX || plan.pipeline > PIPELINE_MAX) fail("the plan is too large");
     pieces = read_input(plan.pieces * sizeof *pieces);
     text = read_input(plan.text_size);

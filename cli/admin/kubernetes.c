@@ -80,7 +80,7 @@ static enum err get_object(const char *group, const char *front, const char *nam
 enum err kubernetes_replicas(
     const char *stateful_set, int64_t *replicas_out, char why_out[KUBERNETES_WHY_SIZE])
 {
-    json_t *scale;
+    json_t *scale = NULL;
     TRY(get_object("apps", "statefulsets/", stateful_set, "/scale", &scale, why_out));
     *replicas_out = number_of(json_object_get(scale, "spec"), "replicas"); /* absent means 0 */
     json_decref(scale);
@@ -90,7 +90,7 @@ enum err kubernetes_replicas(
 enum err kubernetes_zone(const char *service, const char *pod, char *zone_out, size_t zone_size,
     char why_out[KUBERNETES_WHY_SIZE])
 {
-    json_t *list;
+    json_t *list = NULL;
     TRY(get_object("discovery.k8s.io", "endpointslices?labelSelector=kubernetes.io/service-name%3D",
         service, "", &list, why_out));
     const json_t *slices = json_object_get(list, "items");

@@ -191,6 +191,7 @@ static int act(const struct command_line *line, struct secrets *secrets)
 {
     struct secret_input *input = line->values;
     const char *path = line->words[1];
+    /* NOLINTNEXTLINE(clang-analyzer-optin.core.EnumCastOutOfRange): the parser takes only the listed actions */
     switch ((enum action)line->action) {
     case NEW:
         secret_draw(&secrets->used);

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "base/file.h"
 #include "base/text.h"
 #include "cli/backup/s3.h"
 
@@ -119,7 +120,7 @@ static enum err list_names(DIR *listing, struct backup_folder *folder)
         if (entry == NULL) return errno == 0 ? OK : err_from_errno(errno);
         if (strncmp(entry->d_name, BACKUP_NAME_START, strlen(BACKUP_NAME_START)) != 0) continue;
         if (entry->d_type != DT_REG &&
-            fstatat(dirfd(listing), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) != 0) {
+            fstatat(file_listing_fd(listing), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) != 0) {
             if (errno != ENOENT) return err_from_errno(errno);
         } else if (S_ISREG(status.st_mode)) {
             TRY(add_name(folder, entry->d_name, 0));

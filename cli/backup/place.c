@@ -193,7 +193,8 @@ bool sink_end(struct sink *sink)
     if (sink->key != NULL && !write_encrypted(sink, bytes_of(NULL, 0), true))
         return judge_write(sink, false);
     if (sink->upload != NULL) return judge_write(sink, s3_finish(sink->upload) == OK);
-    if (sink->block != NULL) (void)use_cache(sink->fd); /* the last block may have any size */
+    if (sink->block == NULL) return judge_write(sink, true);
+    (void)use_cache(sink->fd); /* the last block may have any size */
     return judge_write(sink, write_all(sink, bytes_of(sink->block, sink->block_size)));
 }
 

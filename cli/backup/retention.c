@@ -346,6 +346,7 @@ bool backup_remove_old(const struct series *series, const char *dir,
     if (done && self.fates != NULL) *oldest_ms_out = chain->own.names.at[self.oldest].time_ms;
     bool log_done = true;
     if (done && self.has_enough) {
+        ASSERT(self.fates != NULL);
         done = remove_backups(&self, removed);
         log_done = remove_log(&self);
     }

@@ -53,12 +53,13 @@ static enum err run_process(struct s3_keys *keys, const char *command)
     struct shell shell = {.limit_s = PROCESS_S, .limit_name = "a minute"};
     /* a file of fixed size bounds the output */
     int fd = memfd_create("credentials", MFD_CLOEXEC | MFD_ALLOW_SEALING);
-    if (fd >= 0 && ftruncate(fd, FILE_MAX) == 0) (void)fcntl(fd, F_ADD_SEALS, F_SEAL_GROW);
+    if (fd < 0) return s3_fail(ERR_IO, "the credential_process could not be started (%m)");
+    if (ftruncate(fd, FILE_MAX) == 0) (void)fcntl(fd, F_ADD_SEALS, F_SEAL_GROW);
     shell_start(&shell, command, NULL, fd);
     json_t *output = shell_wait(&shell) && lseek(fd, 0, SEEK_SET) == 0
         ? json_loadfd(fd, JSON_DISABLE_EOF_CHECK, NULL)
         : NULL;
-    if (fd >= 0) close(fd);
+    close(fd);
     enum err err = take_json_keys(keys, output, "SessionToken");
     if (err != ERR_NOT_FOUND) return err;
     return s3_fail(ERR_IO, "the credential_process %s; try it in a shell",

@@ -17,6 +17,7 @@ enum { VALUE_MAX = 200, MEASURE_S = 120, POLL_US = 20000 };
 /* What a CONFIG SET reaches. */
 enum scope { SCOPE_NOTHING, SCOPE_NODE, SCOPE_CLUSTER, SCOPE_BUCKET };
 
+/* NOLINTNEXTLINE(clang-analyzer-optin.performance.Padding): the fields are the columns of the table */
 static const struct source_setting {
     const char *name;
     enum scope scope;

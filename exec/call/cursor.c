@@ -71,8 +71,11 @@ static void enlist(struct op_host *host, struct cursor *cursor, struct list *lis
     unlist(host, cursor);
     list_append(list, &cursor->by_use);
     if (is_open(host, cursor)) cursors_of(host)->open_bytes += sizeof *cursor + cursor->size;
-    while (cursors_of(host)->used.count > USED_MAX || cursors_of(host)->open_bytes > OPEN_BYTES_MAX)
+    while (
+        cursors_of(host)->used.count > USED_MAX || cursors_of(host)->open_bytes > OPEN_BYTES_MAX) {
+        /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): cursor_free() unlinks the cursor before it frees it */
         cursor_free(host, LIST_HEAD_OF(list, struct cursor, by_use));
+    }
 }
 
 static struct cursor *cursor_of(struct op_host *host, uint64_t id)

@@ -82,6 +82,7 @@ static void put_change(struct buffer *body, enum step step, const struct change 
 
 static bool get_change(struct codec_reader *reader, struct change *change)
 {
+    /* NOLINTNEXTLINE(clang-analyzer-optin.core.EnumCastOutOfRange): the range is checked below */
     change->step = (enum step)codec_get_u8(reader);
     codec_get_copy(reader, sizeof change->buckets, &change->buckets);
     codec_get_copy(reader, sizeof change->sharing, &change->sharing);

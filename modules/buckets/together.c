@@ -153,6 +153,7 @@ static bool together_execute(
 {
     enum { RECORD_SIZE = 512 };
     struct node *node = host->node;
+    /* NOLINTNEXTLINE(clang-analyzer-optin.core.EnumCastOutOfRange): the range is checked below */
     struct asked asked = {.step = (enum together_step)codec_get_u8(reader)};
     asked.bucket = codec_get_u16(reader);
     asked.generation = codec_get_u32(reader);

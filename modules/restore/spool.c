@@ -218,10 +218,13 @@ static uint8_t *join(struct collection_store *store, size_t size)
 {
     struct spool *spool = (struct spool *)store;
     size_t count = spool->joins.count;
-    const struct spool_join *last = count > 0 ? &spool->joins.at[count - 1] : NULL;
-    uint64_t offset =
-        round_up(last != NULL ? last->offset + last->size : spool->size, 1 << WINDOW_SHIFT);
-    if (last != NULL) (void)madvise(last->at, last->size, MADV_DONTNEED);
+    uint64_t end = spool->size;
+    if (count > 0) {
+        const struct spool_join *last = &spool->joins.at[count - 1];
+        end = last->offset + last->size;
+        (void)madvise(last->at, last->size, MADV_DONTNEED);
+    }
+    uint64_t offset = round_up(end, 1 << WINDOW_SHIFT);
     void *at = MAP_FAILED;
     if (ARRAY_ROOM(&spool->joins, 1) && leaves_room(spool->fd) &&
         (errno = posix_fallocate(spool->fd, (off_t)offset, (off_t)size)) == 0)

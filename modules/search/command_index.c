@@ -72,7 +72,8 @@ static void alter(struct search_call *running)
         (void)search_refuse(search, "Unknown action passed to ALTER SCHEMA");
     if (arguments.count == 0) (void)search_refuse(search, "No fields provided");
     struct index *index = search_ok(search) ? index_open(search, entry) : NULL;
-    if (index != NULL) index_alter(index, arguments, skips_existing);
+    if (index == NULL) return;
+    index_alter(index, arguments, skips_existing);
     if (search_ok(search)) finish_definition(running, index);
 }
 

@@ -92,7 +92,7 @@ static void run_reset(struct call *call)
         struct latency_event *event = &events_of(call_server(call))[i];
         bool named = call->argc == 2;
         for (uint32_t k = 2; k < call->argc; k++)
-            named = named || find_event(call, call->argv[k]) == event;
+            named = named || bytes_equal(call->argv[k], bytes_of_text(event_names[i]));
         if (!named) continue;
         count += event->count > 0;
         *event = (struct latency_event){0};

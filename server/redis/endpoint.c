@@ -106,8 +106,9 @@ static void add_domain(const struct session *session, struct endpoint *endpoint)
 {
     const struct server *server = session->server;
     struct endpoint own_short, own_full;
-    if (server->client_domain[0] == '\0' ||
-        !endpoint_split(server->config.advertise_peer, &own_short) ||
+    if (server->client_domain[0] == '\0') return;
+    ASSERT(server->config.advertise_peer != NULL && server->config.advertise_resp != NULL);
+    if (!endpoint_split(server->config.advertise_peer, &own_short) ||
         !endpoint_split(server->config.advertise_resp, &own_full))
         return;
     if (loop_is_encrypted(&session->conn.stream) && !is_certified(session, own_full.host) &&

@@ -492,6 +492,7 @@ static void spread(struct server *server, const struct rotation_order *order)
 bool secret_step(struct server *server, uint64_t since_ns, const struct secret_wish *wish,
     struct rotation_order *order_out, char *why, size_t why_size)
 {
+    /* NOLINTNEXTLINE(clang-analyzer-optin.core.EnumCastOutOfRange): plan() sets the step */
     struct rotation_order order = {0};
     uint64_t wanted = wish->given != NULL ? wish->given->fingerprint : wish->to;
     if (!plan(server, since_ns, wanted, &order, why, why_size)) return false;

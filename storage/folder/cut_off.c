@@ -14,8 +14,8 @@ void cut_off_remove_folder(int parent_fd, const char *name, int depth)
     if (folder == NULL) return;
     for (struct dirent *entry = readdir(folder); entry != NULL; entry = readdir(folder)) {
         if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0) continue;
-        if (unlinkat(dirfd(folder), entry->d_name, 0) != 0 && depth > 0)
-            cut_off_remove_folder(dirfd(folder), entry->d_name, depth - 1);
+        if (unlinkat(file_listing_fd(folder), entry->d_name, 0) != 0 && depth > 0)
+            cut_off_remove_folder(file_listing_fd(folder), entry->d_name, depth - 1);
     }
     closedir(folder);
     (void)unlinkat(parent_fd, name, AT_REMOVEDIR); /* what is left over shows by its name */

@@ -87,8 +87,8 @@ static enum err check_entries(
     }
     enum err err = OK;
     for (struct dirent *entry; err == OK && (entry = readdir(folder)) != NULL;) {
-        if (!top || is_ours(entry->d_name))
-            err = check_entry(dirfd(folder), path, entry->d_name, top, detail, detail_size);
+        if (top && !is_ours(entry->d_name)) continue;
+        err = check_entry(file_listing_fd(folder), path, entry->d_name, top, detail, detail_size);
     }
     closedir(folder);
     return err;

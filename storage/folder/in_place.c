@@ -108,7 +108,7 @@ static bool is_overwritten(const char *name)
 /* Returns whether all files that the node overwrites have the attribute now. */
 static bool convert_files(DIR *folder)
 {
-    int fd = dirfd(folder);
+    int fd = file_listing_fd(folder);
     bool all = true;
     (void)unlinkat(fd, copy_name, 0);
     for (const struct dirent *entry; (entry = readdir(folder)) != NULL;) {
@@ -131,7 +131,7 @@ void in_place_prepare(int folder_fd, const char *path)
     for (size_t i = 0; i < sizeof parts / sizeof *parts; i++) {
         DIR *folder = file_list_folder(folder_fd, parts[i], 0);
         if (folder == NULL) continue;
-        int fd = dirfd(folder);
+        int fd = file_listing_fd(folder);
         in_place_mark(fd);
         if (is_on(fd, ZFS_MAGIC)) {
             log_warn(

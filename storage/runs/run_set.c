@@ -71,7 +71,7 @@ size_t run_set_place(const struct run_set *set, uint32_t range, uint16_t bucket)
 struct run_stack *run_set_stack(const struct run_set *set, uint16_t range, uint16_t bucket)
 {
     size_t place = run_set_place(set, range, bucket);
-    if (set == NULL || place == set->stacks.count) return NULL;
+    if (set == NULL || place >= set->stacks.count) return NULL;
     struct run_stack *stack = &set->stacks.at[place];
     return stack->range == range && stack->bucket == bucket ? stack : NULL;
 }

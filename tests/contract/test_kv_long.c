@@ -330,6 +330,7 @@ static enum err seek(struct store *store, unsigned number)
 static void damage(struct store *store, const char *text, ptrdiff_t offset, uint8_t mask)
 {
     int file = open(store->file, O_RDWR | O_CLOEXEC);
+    ASSERT(file >= 0);
     size_t size = (size_t)lseek(file, 0, SEEK_END);
     uint8_t *map = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0), *at = map;
     cr_assert(map != MAP_FAILED);

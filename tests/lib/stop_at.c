@@ -110,7 +110,7 @@ static bool only_grows(int fd, const struct iovec *part, off_t offset)
 {
     static const char zeros[4096];
     struct stat status;
-    if (fstat(fd, &status) != 0 || offset < status.st_size) return false;
+    if (fd < 0 || fstat(fd, &status) != 0 || offset < status.st_size) return false;
     for (size_t i = 0; i < part->iov_len; i += sizeof zeros) {
         size_t left = part->iov_len - i;
         const char *at = (const char *)part->iov_base + i;

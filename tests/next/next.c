@@ -94,6 +94,7 @@ void __wrap_op_turn(struct op_host *host)
     if (asks || now_ns - asked_ns < NEXT_MS * UINT64_C(1000000)) return;
     asked_ns = now_ns;
     struct buffer body = {0};
+    /* NOLINTNEXTLINE(clang-analyzer-optin.core.EnumCastOutOfRange): this release does not know the kind */
     forward_put_head(&body, (enum forward_kind)NEXT_KIND);
     request = (struct node_request){.done = on_answered, .read_only = true};
     uint16_t range = (uint16_t)(now_ns / NEXT_MS / 1000000 % node_ranges(host->node) + 1);

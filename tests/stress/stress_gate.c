@@ -62,7 +62,7 @@ static int open_listener(void)
     struct sockaddr_in own = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
     socklen_t size = sizeof own;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
-    ASSERT(bind(fd, (struct sockaddr *)&own, size) == 0 && listen(fd, 64) == 0 &&
+    ASSERT(fd >= 0 && bind(fd, (struct sockaddr *)&own, size) == 0 && listen(fd, 64) == 0 &&
         getsockname(fd, (struct sockaddr *)&own, &size) == 0);
     snprintf(address, sizeof address, "127.0.0.1:%u", ntohs(own.sin_port));
     return fd;

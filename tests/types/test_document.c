@@ -237,6 +237,7 @@ static void run_command(struct run *run)
 {
     struct match matches[MATCHES_MAX];
     size_t count = 1 + below(run, MATCHES_MAX);
+    ASSERT(count > 0);
     for (size_t i = 0; i < count; i++)
         matches[i] = pick(run);
     if (below(run, 8) == 0) expect_value(run, &matches[0]);
@@ -308,7 +309,7 @@ Test(document, edits_of_all_items_do_not_search_for_each)
 {
     enum { ITEMS = 600, STEPS_EACH = 150 }; /* most are for moving the text behind the item */
     struct shelf shelf;
-    struct json_node root, items, item, *kept[ITEMS];
+    struct json_node root, items, item, *kept[ITEMS] = {0};
     struct buffer text = with_items(ITEMS);
     shelf_init(&shelf, TYPE_JSON, 1);
     struct collection *document = shelf_open(&shelf);

@@ -83,8 +83,8 @@ static struct json_node child_of(struct json_node *node, uint64_t index)
 static bool child_in_record(struct collection *document, struct json_node *node, uint64_t index,
     struct record record, struct json_node *child_out)
 {
-    if (node->depth >= JSON_DEPTH_MAX) return work_fail(json_work(document), ERR_CORRUPT);
     *child_out = child_of(node, node->text.at[0] == MARK_ARRAY ? index : record.number);
+    if (node->depth >= JSON_DEPTH_MAX) return work_fail(json_work(document), ERR_CORRUPT);
     child_out->record = record.text;
     child_out->position = record.position;
     child_out->text = records_value(document, node->text, record.text, &child_out->name);
@@ -197,7 +197,7 @@ struct output {
 
 static void put(struct output *out, struct bytes text)
 {
-    if (out->size + text.size <= out->capacity)
+    if (out->at != NULL && out->size + text.size <= out->capacity)
         progress_copy(out->at + out->size, text.at, text.size);
     out->size += text.size;
 }

@@ -78,6 +78,7 @@ static inline const uint8_t *replace(
     if (needed > parser->out.capacity &&
         !reserve(parser, &parser->out, needed + needed / 16, parser->size))
         return NULL;
+    ASSERT(parser->out.at != NULL);
     uint8_t *at = parser->out.at + parser->size;
     if (kept.size <= sizeof(json_block) && rest >= sizeof(json_block)) {
         memcpy(at, kept.at, sizeof(json_block));

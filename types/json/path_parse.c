@@ -316,9 +316,10 @@ static struct json_path read_segments(struct reader *reader, bool may_omit_dot)
             !(may_omit_dot && (next == '*' || is_in_name(next))))
             return path;
         struct selector *selectors = read_selectors(reader);
-        *last = new_piece(reader, sizeof **last);
-        **last = (struct segment){.descends = descends, .selectors = selectors};
-        last = &(*last)->next;
+        struct segment *segment = new_piece(reader, sizeof *segment);
+        *segment = (struct segment){.descends = descends, .selectors = selectors};
+        *last = segment;
+        last = &segment->next;
     }
 }
 
@@ -346,6 +347,7 @@ const struct json_path *json_path_parse(
     path->absolute_count = reader.absolute_count;
     if (path->first == NULL) refuse(&reader, "expected a name, '.' or '['");
     if (reader.rest.size > 0) refuse(&reader, "expected '.' or '['");
+    /* NOLINTNEXTLINE(clang-analyzer-core.StackAddressEscape): only a path that failed uses the spare piece */
     return reader.failed || work_error(work) != OK ? NULL : path;
 }
 

@@ -276,7 +276,7 @@ static bool are_equal(
 static bool objects_are_equal(
     struct work *work, struct bytes left, struct bytes right, bool by_value, uint32_t depth)
 {
-    struct json_place few[3 * FEW_MEMBERS];
+    struct json_place few[3 * FEW_MEMBERS] = {0};
     size_t count = count_members(left);
     if (count != count_members(right)) return false;
     struct json_place *places =

@@ -259,7 +259,7 @@ static void read_packed(struct reading *reading)
 static void read_with_template(struct reading *reading)
 {
     struct reader *reader = &reading->reader;
-    struct rdb_string packed_names, packed_values, name, value;
+    struct rdb_string packed_names, packed_values, name = {0}, value = {0};
     struct packed names = {0}, values = {0};
     bool has_listpack = reading->form->packing == PACKED_LISTPACK;
     uint64_t format = reader_length(reader), count = 0;

@@ -43,6 +43,7 @@ struct node_reruns {
 };
 
 /* An RPC as the node that evaluates it sees it. The sender may be this node. */
+/* NOLINTNEXTLINE(clang-analyzer-optin.performance.Padding): the fields are grouped by their use */
 struct node_execution {
     uint16_t range;
     uint16_t origin; /* the sender; 0: this node */

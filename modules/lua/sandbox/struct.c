@@ -142,7 +142,7 @@ static size_t unpack_item(const struct format *format, struct bytes rest, int ba
     size_t size = format->size;
     if (format->letter == 's') {
         const uint8_t *end = memchr(rest.at, 0, rest.size);
-        if (end == NULL) luaL_error(lua, "unfinished string in data");
+        if (end == NULL) return (size_t)luaL_error(lua, "unfinished string in data");
         push_bytes(lua, bytes_of(rest.at, (size_t)(end - rest.at)));
         return (size_t)(end - rest.at) + 1;
     }

@@ -34,6 +34,7 @@ struct abandoned {
 };
 
 /* The link to another node: a stream of records in each direction (modules/pubsub/core/link.c). */
+/* NOLINTNEXTLINE(clang-analyzer-optin.performance.Padding): a node has few links */
 struct link {
     uint16_t number;
     uint64_t own_id, peer_id; /* together they name the streams; each only grows */

@@ -240,10 +240,10 @@ static void collect_copies(
             !is_before(sequence_of(pubsub, last)->given_up, record.position))
             continue;
         struct copy copy = {record.position, copies->records.size, bytes.size};
-        if (!ARRAY_ROOM(&copies->all, 1) ||
-            buffer_append(&copies->records, bytes.at, bytes.size) != OK)
-            return;
-        *ARRAY_ADD(&copies->all) = copy;
+        if (buffer_append(&copies->records, bytes.at, bytes.size) != OK) return;
+        struct copy *added = ARRAY_ADD(&copies->all);
+        if (added == NULL) return;
+        *added = copy;
         record_turn_into_wait(link->in.at + (bytes.at - link->in.at));
     }
 }

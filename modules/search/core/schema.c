@@ -120,6 +120,7 @@ static void parse_field(struct arguments *arguments, struct schema *schema)
         (void)search_refuse(search, "Schema is limited to %d TEXT fields", (int)TEXT_FIELDS_MAX);
     if (!search_ok(search) || !WORK_ROOM(search->work, &schema->fields, 1)) return;
     if (field.type == FIELD_TEXT) {
+        ASSERT(schema->text_fields < TEXT_FIELDS_MAX);
         field.text_number = (uint8_t)schema->text_fields++;
         if ((field.flags & FIELD_NOSTEM) == 0) schema->stemmed |= (text_mask)1 << field.text_number;
     }

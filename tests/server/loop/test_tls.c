@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/file.h"
 #include "server/loop/gate.h"
 #include "tls/certificate.h"
@@ -352,6 +353,7 @@ static struct gate_stats first_is_ended(struct gate_config config, int clients, 
     socklen_t size = sizeof address;
     uint32_t taken = 0;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0), fds[8];
+    ASSERT(fd >= 0);
     cr_assert(open_loop(&world, false) && bind(fd, (struct sockaddr *)&address, size) == 0 &&
         listen(fd, 8) == 0 && getsockname(fd, (struct sockaddr *)&address, &size) == 0);
     config.loop = world.loop;
@@ -360,6 +362,7 @@ static struct gate_stats first_is_ended(struct gate_config config, int clients, 
     config.doors[1].fd = config.doors[2].fd = -1;
     for (int i = 0; i < clients; i++) {
         fds[i] = socket(AF_INET, SOCK_STREAM, 0);
+        ASSERT(fds[i] >= 0);
         cr_assert(connect(fds[i], (struct sockaddr *)&address, size) == 0 &&
             file_write_all(fds[i], hello) == OK);
     }
