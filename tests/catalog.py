@@ -101,8 +101,9 @@ class Test(NamedTuple):
         return self.part.on_disk and ("disk" in self.labels or "blackbox" not in self.labels)
 
     def needs_whole_cpu(self) -> bool:
-        """A search under the sanitizers would otherwise miss its timeout."""
-        return self.part.build == "dev" and not self.labels.isdisjoint({"search", "sim"})
+        """A search under the sanitizers, or at the sizes of the long run, would otherwise miss its timeout."""
+        is_large = self.part.build == "dev" or "DURAMEN_LONG" in self.part.environment
+        return is_large and not self.labels.isdisjoint({"search", "sim"})
 
     def is_named(self, names: Iterable[str]) -> bool:
         """By its build, its folder, its script or program, or its function."""

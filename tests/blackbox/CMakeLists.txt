@@ -1,7 +1,9 @@
 # Scripts without test functions. tests/catalog.py finds the others.
-foreach(slice 1 2 3 4)
-    script_test(compatibility/redis_suite.sh NAME redis_suite.${slice} ARGS --slice ${slice} 4 LABELS long)
-    script_test(compatibility/redis_suite.sh NAME valkey_suite.${slice} ARGS --valkey --slice ${slice} 4 LABELS long)
+foreach(slice RANGE 1 8) # these share the CPUs with other tests, so they are smaller
+    script_test(compatibility/redis_suite.sh NAME redis_suite.${slice} ARGS --slice ${slice} 8 LABELS long)
+    script_test(compatibility/redis_suite.sh NAME valkey_suite.${slice} ARGS --valkey --slice ${slice} 8 LABELS long)
+endforeach()
+foreach(slice RANGE 1 4)
     script_test(compatibility/redis_suite.sh NAME valkey_suite_cluster.${slice} ARGS --cluster --valkey --slice ${slice} 4 LABELS long serial)
     script_test(compatibility/redis_suite.sh NAME redis_suite_cluster.${slice} ARGS --cluster --slice ${slice} 4 LABELS long serial)
 endforeach()
