@@ -6,15 +6,16 @@ import os
 import pathlib
 from collections.abc import Callable, Iterator
 
-from lib import Node, skip
+from lib import Node, eventually, skip
 
 DETACH, SYSCALL, SEIZE, INTERRUPT = 17, 24, 0x4206, 0x4207
 ANY_THREAD = 0x40000000
 
 
 def find_thread(node: Node, name: str) -> pathlib.Path:
-    """Returns its directory in /proc."""
-    return next(task for task in pathlib.Path(f"/proc/{node.pid}/task").iterdir() if name in (task / "comm").read_text())
+    """Returns its directory in /proc. A thread sets its own name, which may be after the node is ready."""
+    tasks = pathlib.Path(f"/proc/{node.pid}/task")
+    return eventually(lambda: [task for task in tasks.iterdir() if name in (task / "comm").read_text()], what=f"the thread {name}")[0]
 
 
 @contextlib.contextmanager
