@@ -101,7 +101,9 @@ class Test(NamedTuple):
         return self.part.on_disk and ("disk" in self.labels or "blackbox" not in self.labels)
 
     def needs_whole_cpu(self) -> bool:
-        """A search under the sanitizers, or at the sizes of the long run, would otherwise miss its timeout."""
+        """These would otherwise miss their timeouts: emulated C tests, and searches under the sanitizers or at long sizes."""
+        if self.part.build == "arm64":
+            return "blackbox" not in self.labels
         is_large = self.part.build == "dev" or "DURAMEN_LONG" in self.part.environment
         return is_large and not self.labels.isdisjoint({"search", "sim"})
 
