@@ -242,7 +242,7 @@ static void run_in_turn(struct connection *connection)
 static void run_while_busy(struct connection *connection)
 {
     struct request *request = &connection->request;
-    if (request->outcome.status == 0 && (request->route->flags & ROUTE_WHILE_BUSY) == 0) {
+    if (request->outcome.status == 0 && !request_runs_while_busy(request)) {
         if (!connection->http->server->long_command.refuses) {
             connection_wake(connection);
             return;
@@ -257,7 +257,8 @@ bool connection_may_nest(struct loop_stream *stream)
 {
     const struct connection *connection = CONTAINER_OF(stream, struct connection, stream);
     const struct request *request = &connection->request;
-    if (connection->phase == PHASE_RUN) return request->runnable && !request->judged;
+    if (connection->phase == PHASE_RUN)
+        return request->runnable && (!request->judged || request_runs_while_busy(request));
     return connection->phase != PHASE_SEND || request->read == NULL;
 }
 

@@ -57,8 +57,14 @@ void http_turn(struct server *server)
 void http_serve_while_busy(struct server *server)
 {
     struct http *http = server->http;
-    for (size_t count = http != NULL ? http->ready.count : 0; count > 0 && http->ready.count > 0;
-        count--) {
+    if (http == NULL) return;
+    /* a report may have been waiting for the counts of keys when the command began */
+    LIST_EACH (&http->deferred, struct request, link, request) {
+        if (!request_runs_while_busy(request)) continue;
+        list_remove(&request->link);
+        request_retry(request);
+    }
+    for (size_t count = http->ready.count; count > 0 && http->ready.count > 0; count--) {
         struct connection *connection = LIST_HEAD_OF(&http->ready, struct connection, ready);
         list_remove(&connection->ready);
         (connection_may_nest(&connection->stream) ? connection_advance : connection_wake)(

@@ -3,6 +3,7 @@
 
 import contextlib
 import glob
+import http.client
 import os
 import pty
 import signal
@@ -89,6 +90,21 @@ def test_clients_wait_on_one_node():
             commands.start(node.http_address, "bench", "--keys", 10, "--clients", 1, "--seconds", 0.2, "--bucket", 4)
         commands.complete()
         check(client.must_all([("SELECT", 3), ("MGET", "http", "resp")])[1] == [b"new"] * 2)
+
+
+def test_a_report_that_has_waited_for_counts_is_not_held_by_a_script():
+    with Node(args=("--busy-reply-threshold", "100")) as node, node.client() as client, node.client() as killer:
+        for turn, path in enumerate(("/status", "/metrics") * 2):
+            for first in range(0, 50000, 5000):
+                client.must("MSET", *[word for i in range(first, first + 5000) for word in (f"{turn}:{i}", 1)])
+            with contextlib.closing(http.client.HTTPConnection(node.http_address, timeout=10)) as connection:
+                connection.request("GET", "/health/live")
+                connection.getresponse().read()
+                connection.request("GET", path)
+                client.send("EVAL_RO", "while true do end", 0)
+                check(connection.getresponse().status == 200)
+            eventually(lambda: killer.cmd("SCRIPT", "KILL") == "OK", what="the script is killed")
+            check("killed" in str(client.read()).lower())
 
 
 @contextlib.contextmanager
