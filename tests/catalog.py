@@ -101,7 +101,7 @@ class Test(NamedTuple):
         return self.part.on_disk and ("disk" in self.labels or "blackbox" not in self.labels)
 
     def needs_whole_cpu(self) -> bool:
-        """These would otherwise miss their timeouts: emulated C tests, and searches under the sanitizers or at long sizes."""
+        """Emulated C tests, and searches under the sanitizers or at long sizes, miss their timeouts on a shared CPU."""
         if self.part.build == "arm64":
             return "blackbox" not in self.labels
         is_large = self.part.build == "dev" or "DURAMEN_LONG" in self.part.environment

@@ -239,6 +239,11 @@ static void run_in_turn(struct connection *connection)
     http->ran_ns += spent_ns;
 }
 
+static bool request_runs_while_busy(const struct request *request)
+{
+    return request->route != NULL && (request->route->flags & ROUTE_WHILE_BUSY) != 0;
+}
+
 static void run_while_busy(struct connection *connection)
 {
     struct request *request = &connection->request;

@@ -16,10 +16,8 @@
 enum { SWEEP_MS = 250 };
 
 /* A write that waits for room runs again when there is some, or when it has waited too long. */
-static void retry_deferred(struct http *http)
+static void retry_deferred(struct http *http, bool room)
 {
-    if (http->deferred.count == 0) return;
-    bool room = node_admit(http->server->node, 0) != ERR_AGAIN;
     LIST_EACH (&http->deferred, struct request, link, request) {
         if (request->throttled && !room && !request_is_older(request, ADMISSION_MS)) continue;
         list_remove(&request->link);
@@ -33,7 +31,7 @@ void http_turn(struct server *server)
     if (http == NULL) return;
     http->ran_ns = 0;
     logins_turn(http);
-    retry_deferred(http);
+    if (http->deferred.count > 0) retry_deferred(http, node_admit(server->node, 0) != ERR_AGAIN);
     live_turn(http);
     struct request *backup = http->backup;
     if (backup != NULL && backup->read != NULL && request_backup_has_news(backup))
@@ -58,12 +56,7 @@ void http_serve_while_busy(struct server *server)
 {
     struct http *http = server->http;
     if (http == NULL) return;
-    /* a report may have been waiting for the counts of keys when the command began */
-    LIST_EACH (&http->deferred, struct request, link, request) {
-        if (!request_runs_while_busy(request)) continue;
-        list_remove(&request->link);
-        request_retry(request);
-    }
+    retry_deferred(http, false); /* no write is admitted during a long command */
     for (size_t count = http->ready.count; count > 0 && http->ready.count > 0; count--) {
         struct connection *connection = LIST_HEAD_OF(&http->ready, struct connection, ready);
         list_remove(&connection->ready);

@@ -344,8 +344,6 @@ void request_retry(struct request *request);
 /* For handlers: runs the request again in the next turn. request_wait_for_room() does so when writes are admitted,
  * until the request's deadline. */
 void request_defer(struct request *request);
-/* Returns whether the request is served from within a long command. */
-bool request_runs_while_busy(const struct request *request);
 /* For a request that has a backup: returns whether its stream can go on. */
 bool request_backup_has_news(struct request *request);
 bool request_is_salvage(struct request *request);

@@ -119,11 +119,6 @@ void request_defer(struct request *request)
     if (!list_is_linked(&request->link)) list_append(&request->http->deferred, &request->link);
 }
 
-bool request_runs_while_busy(const struct request *request)
-{
-    return request->route != NULL && (request->route->flags & ROUTE_WHILE_BUSY) != 0;
-}
-
 void request_wait_for_room(struct request *request)
 {
     if (request->throttled && request_is_older(request, ADMISSION_MS)) {

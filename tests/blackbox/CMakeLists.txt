@@ -1,5 +1,5 @@
 # Scripts without test functions. tests/catalog.py finds the others.
-foreach(slice RANGE 1 8) # these share the CPUs with other tests, so they are smaller
+foreach(slice RANGE 1 8) # these slices share the CPUs with other tests, so each has fewer tests
     script_test(compatibility/redis_suite.sh NAME redis_suite.${slice} ARGS --slice ${slice} 8 LABELS long)
     script_test(compatibility/redis_suite.sh NAME valkey_suite.${slice} ARGS --valkey --slice ${slice} 8 LABELS long)
 endforeach()
