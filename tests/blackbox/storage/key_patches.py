@@ -111,6 +111,8 @@ def test_a_small_change_logs_few_bytes_and_survives_a_kill() -> None:
             ("SETRANGE", "paged", 0, os.urandom(50000)), ("PFADD", "hll", *words[:500]),
             *(("XADD", "stream", "*", "field", word) for word in words[:25])])
         client = node.restart().client()  # the bases are in LMDB
+        eventually(lambda: json.loads(node.http("GET", "/status")[2])["members"][0]["http"] == node.http_address,
+                   what="the node has logged its new ports")
         changes: list[Command] = [
             *((name, key, *rest) for key in ("session", "json", "huge", "hash", "large", "paged")
               for name, *rest in (("EXPIRE", 9000), ("PERSIST",), ("PEXPIREAT", FAR * 1000))),
