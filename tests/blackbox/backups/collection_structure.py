@@ -18,6 +18,7 @@ from lib import Node, check, eventually, labels, main, run, take_seed, temp_fold
 TEST_LABELS = ["spread"]
 
 ARGS = ["--ranges", "2", "--memory", "16MiB"]
+KEEPS_ORPHANS = [*ARGS, "--scrub", "no"]  # the leader deletes the pages that the scrub finds
 FAR = 4102444800000
 PARTS, LARGE = 2048, 0x80
 READS = {"hash": ("HGETALL",), "set": ("SMEMBERS",), "list": ("LRANGE", 0, -1), "zset": ("ZRANGE", 0, -1),
@@ -253,14 +254,14 @@ def test_a_missing_page_is_found_under_the_staged_numbers():
 
 def test_orphaned_pages_are_found():
     _, requests = record_restore()
-    with Node(args=ARGS) as node:
+    with Node(args=KEEPS_ORPHANS) as node:
         data = next(each for each in requests if each[2])
         send(node, [requests[0], data, requests[-1]])
         pages = sum(bucket == PARTS for bucket, _, _ in entries_of(data[2]))
         for verified in (run("verify", back_up(node)), stop_and_verify(node)):
             found = sum(map(int, re.findall(r"bucket 0: (\d+) orphaned pages", verified.err)))
             check(verified.code == 3 and found == pages > 0, pages, verified)
-        node.start()
+        node.start().client().must("CONFIG", "SET", "scrub", "yes")
         await_scrub(node)
         check(metric(node, "orphaned_pages") == pages and "orphaned" in node.stderr())
 
@@ -278,13 +279,13 @@ def test_orphaned_pages_are_deleted_but_not_those_of_a_running_restore():
         await_scrub(node.start())
         send(node, [*filter(has_headers, requests), requests[-1]])
         check(content(node.client()) == expected)
-    with Node(args=ARGS) as node:
+    with Node(args=KEEPS_ORPHANS) as node:
         send(node, [requests[0], pages, requests[-1]])
         orphaned = sum(bucket == PARTS for bucket, _, _ in entries_of(pages[2]))
         fill(node.client())
         live, expected = page_count(node) - orphaned, content(node.client())
         node.term()
-        node.start()
+        node.start().client().must("CONFIG", "SET", "scrub", "yes")
         eventually(lambda: page_count(node) == live, what="the deletion of %d pages" % orphaned)
         check(content(node.client()) == expected and stop_and_verify(node).code == 0)
 
