@@ -48,10 +48,10 @@ static const struct route routes[] = {
         0, {.read = NEEDS_NO_MORE}},
     {"/health/synced", AT_ROOT, TAIL_NONE, READ, request_show_synced,
         ROUTE_PUBLIC | ROUTE_WHILE_BUSY, 0, {.read = NEEDS_NO_MORE}},
-    {"/backup", AT_ROOT, TAIL_NONE, "GET", request_run_backup, ROUTE_EVERYWHERE | ROUTE_STREAMS, 0,
-        {.read = "acl|list, dump"}},
-    {"/backup/cut", AT_ROOT, TAIL_NONE, "GET", request_make_cut, ROUTE_EVERYWHERE, 0,
-        {.read = "acl|list, dump"}},
+    {"/backup", AT_ROOT, TAIL_NONE, "GET", request_run_backup,
+        ROUTE_EVERYWHERE | ROUTE_STREAMS | ROUTE_OWN_ORIGIN, 0, {.read = "acl|list, dump"}},
+    {"/backup/cut", AT_ROOT, TAIL_NONE, "GET", request_make_cut,
+        ROUTE_EVERYWHERE | ROUTE_OWN_ORIGIN, 0, {.read = "acl|list, dump"}},
     {"/backup/log", AT_ROOT, TAIL_NONE, "PUT", request_read_log, ROUTE_EVERYWHERE | ROUTE_PUTS, 0,
         {.write = "acl|list, dump"}},
     {"/backup/verified", AT_ROOT, TAIL_NONE, "POST", request_record_backup, ROUTE_EVERYWHERE,
@@ -229,10 +229,17 @@ static void check_body(struct request *request)
             "if the encoded bytes are the value"));
 }
 
+/* A browser sends no Origin with the GET of an image or a link. */
+static bool is_from_another_origin(const struct http_head *head)
+{
+    struct bytes origin;
+    if (head->origin.at == NULL) return head->cross_origin;
+    return http_origin_host(head->origin, &origin) != OK || !bytes_equal_nocase(origin, head->host);
+}
+
 static void check_browser(struct request *request)
 {
     struct bytes authority = request->head->target.authority;
-    struct bytes origin;
     if (request->head->repeated) {
         request_refuse(request,
             outcome_of(
@@ -247,11 +254,12 @@ static void check_browser(struct request *request)
                 421, "wrong_host", "this Host is not served here; add it with --allowed-hosts"));
         return;
     }
-    if (!request_changes_state(request) || request->head->origin.at == NULL) return;
-    if (http_origin_host(request->head->origin, &origin) != OK ||
-        !bytes_equal_nocase(origin, request->head->host))
-        request_refuse(
-            request, outcome_of(403, "foreign_origin", "writes from another origin are refused"));
+    bool needs_own_origin = request_changes_state(request) ||
+        (request->route != NULL && (request->route->flags & ROUTE_OWN_ORIGIN) != 0);
+    if (needs_own_origin && is_from_another_origin(request->head))
+        request_refuse(request,
+            outcome_of(
+                403, "foreign_origin", "writes and backups from another origin are refused"));
 }
 
 static void check_quotas(struct request *request)

@@ -150,6 +150,9 @@ static enum http_event take_field(struct http_parser *parser, struct bytes name,
         parser->keep_alive |= http_list_has(value, bytes_of_text("keep-alive"));
     } else if (bytes_is_word(name, "expect")) {
         head->expects_continue |= head->minor > 0 && bytes_is_word(value, "100-continue");
+    } else if (bytes_is_word(name, "sec-fetch-site")) {
+        head->cross_origin |=
+            bytes_is_word(value, "cross-site") || bytes_is_word(value, "same-site");
     } else if (bytes_is_word(name, "content-range")) {
         head->partial = true;
     } else if (bytes_is_word(name, "content-encoding")) {

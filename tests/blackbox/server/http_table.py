@@ -183,6 +183,11 @@ TABLE = [
     ("Origin null", put(b"Origin: null\r\nContent-Length: 1\r\n", b"x"), [403], OPEN),
     ("own Origin", put(b"Origin: http://localhost\r\nContent-Length: 1\r\n", b"x"), [201, 204], OPEN),
     ("foreign Origin on a GET", get(headers=HOST + b"Origin: http://evil.example\r\n"), [200], OPEN),
+    ("an image of another site", get(headers=HOST + b"Sec-Fetch-Site: cross-site\r\n"), [200], OPEN),
+    *(((path + b" with " + field).decode(), b"GET %s HTTP/1.1\r\n%s%s\r\n\r\n" % (path, HOST, field), [403], OPEN)
+      for path in (b"/backup", b"/backup/cut")
+      for field in (b"Sec-Fetch-Site: cross-site", b"Sec-Fetch-Site: same-site", b"Origin: http://evil.example")),
+    ("a cut for the node's own page", b"GET /backup/cut HTTP/1.1\r\n" + HOST + b"Sec-Fetch-Site: same-origin\r\n\r\n", [200], OPEN),
     ("If-Match on two lines", put(b'If-Match: "1"\r\nIf-Match: "2"\r\n'), [412], OPEN),
     ("If-Match with empty members", put(b'If-Match: ,"1",,\r\n'), [412], OPEN),
     ("two Authorizations", get(headers=HOST + b"Authorization: Basic YQ==\r\n" * 2), [400], OPEN),
