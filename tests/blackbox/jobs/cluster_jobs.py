@@ -319,7 +319,7 @@ def frozen(node):
     return node.thaw
 
 
-@labels("long")
+@labels("long", "serial")
 def test_jobs_of_a_leader_that_is_gone_happen_once():
     with start(3) as cluster:
         cluster.client().must("JOB", "DEFINE", "note", NOTE % 10000)
