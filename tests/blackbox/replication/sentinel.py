@@ -263,9 +263,10 @@ def test_an_upgrade_brings_the_sentinels_together() -> None:
                     master_port(sentinel(node))
                     listeners.append((node.resp_port, Subscriber(sentinel(node))))
                 cluster.settle()
-            for port, listener in listeners:
-                check(listener.next_switch()[0] == port)
             eventually(lambda: len(named(cluster.nodes)) == 1)
+            master = master_port(sentinel(cluster[0]))  # n2 if the upgrade ended before the others had reached n1 again
+            for port, listener in listeners:
+                check(port == master or listener.next_switch()[0] == port)
             eventually(lambda: len(sentinel(cluster[0]).must("SENTINEL", "SENTINELS", SERVICE)) == 2)
     finally:
         Node.program = DURAMEN
