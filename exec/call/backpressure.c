@@ -28,9 +28,13 @@ static uint64_t own_bytes(const struct call *call)
 bool call_lacks_memory(const struct call *call)
 {
     const struct op_host *host = call->host;
-    return call->client->limit == LIMIT_REPLY && host->pool != NULL &&
-        call->client->reply_size <= host->reply_limit &&
-        pool_is_crowded(host->pool, own_bytes(call));
+    if (call->client->limit != LIMIT_REPLY || host->pool == NULL ||
+        call->client->reply_size > host->reply_limit)
+        return false;
+    /* during a long command other clients go on reading, so the memory may be free by now */
+    uint64_t own = own_bytes(call);
+    return pool_is_crowded(host->pool, own) ||
+        pool_was_crowded(host->pool, host->busy.most_held, own);
 }
 
 bool call_awaits_memory(const struct call *call, size_t size)
@@ -49,7 +53,9 @@ bool call_awaits_memory(const struct call *call, size_t size)
         (call->execution != NULL && size <= call->execution->body.size && size <= room)) {
         return false; /* a long command is not run twice for the sake of the queue's order */
     }
-    if (pool_ask(pool, entry, size, own) != POOL_WAIT) return false;
+    enum pool_answer answer = pool_ask(pool, entry, size, own);
+    if (answer == POOL_STUCK || (answer == POOL_READY && client->limit != LIMIT_REPLY))
+        return false;
     client->limit = LIMIT_NONE;
     return true;
 }

@@ -19,7 +19,7 @@ static inline const char *client_over_budget_text(struct op_client *client)
 
 /* Notes that the reply needs at least `size` bytes, more than answer_max(). */
 void client_note_long_reply(struct op_client *client, uint64_t size);
-/* Returns whether the reply was too long only because other clients hold memory. */
+/* Returns whether the reply was too long only because other clients held memory. */
 bool call_lacks_memory(const struct call *call);
 /* Call after a command or transaction has run, before its commit; its reply or refusal has `size` bytes. True: take it
  * back, and run it again with RETRY_MEMORY. */

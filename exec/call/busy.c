@@ -14,6 +14,8 @@ bool call_goes_on(const struct call *call)
     if (!node_command_goes_on(call->node, script != NULL ? script->name : name, script != NULL))
         return true;
     host->busy.has_begun = true;
+    if (host->pool != NULL && pool_held(host->pool) > host->busy.most_held)
+        host->busy.most_held = pool_held(host->pool);
     if (host->busy.serve != NULL && host->busy.polls == 0) {
         host->busy.is_serving = true;
         host->busy.serve(host->ctx);
@@ -26,6 +28,7 @@ void host_end_busy_now(struct op_host *host)
 {
     ASSERT(!host->busy.is_serving);
     host->busy.has_begun = false;
+    host->busy.most_held = 0;
     node_command_ended(host->node);
     if (host->busy.ended != NULL) host->busy.ended(host->ctx);
     host->wake(host->ctx);

@@ -39,6 +39,7 @@ struct busy {
     void (*ended)(void *ctx);
     const struct command *script; /* that is running; NULL: none */
     uint32_t polls; /* on the stack; serve() would enter them again, so no script begins */
+    uint64_t most_held; /* the highest pool_held() before any serve() of this command */
     bool has_begun, is_serving;
 };
 

@@ -9,11 +9,14 @@ enum {
     IDLE_PART = 8, /* of the pool, that idle connections may hold for ever */
 };
 
+bool pool_was_crowded(const struct client_pool *pool, uint64_t held, uint64_t own)
+{
+    return pool->shares.pool != 0 && held > own + pool->shares.pool / IDLE_PART;
+}
+
 bool pool_is_crowded(const struct client_pool *pool, uint64_t own)
 {
-    if (pool_grant_max(pool) < pool_room(pool)) return true;
-    return pool->shares.pool != 0 &&
-        pool_used(pool) + pool->offered_bytes > own + pool->shares.pool / IDLE_PART;
+    return pool_grant_max(pool) < pool_room(pool) || pool_was_crowded(pool, pool_held(pool), own);
 }
 
 enum pool_answer pool_ask(

@@ -49,10 +49,16 @@ static inline uint64_t pool_used(const struct client_pool *pool)
     return pool->client_bytes - beside + pool->rpc_bytes + pool->reserved_bytes;
 }
 
+/* Returns the bytes that count against the share `pool`. */
+static inline uint64_t pool_held(const struct client_pool *pool)
+{
+    return pool_used(pool) + pool->offered_bytes;
+}
+
 /* Returns the free bytes of the pool; at least CLIENT_LITTLE. */
 static inline uint64_t pool_room(const struct client_pool *pool)
 {
-    uint64_t used = pool_used(pool) + pool->offered_bytes, size = pool->shares.pool;
+    uint64_t used = pool_held(pool), size = pool->shares.pool;
     return size == 0 ? UINT64_MAX : used + CLIENT_LITTLE < size ? size - used : CLIENT_LITTLE;
 }
 
@@ -66,6 +72,8 @@ static inline uint64_t pool_grant_max(const struct client_pool *pool)
 
 /* Returns whether others hold so much that waiting for them is of use. The caller itself holds `own` bytes. */
 bool pool_is_crowded(const struct client_pool *pool, uint64_t own);
+/* Returns the same for an earlier moment, at which pool_held() was `held`. */
+bool pool_was_crowded(const struct client_pool *pool, uint64_t held, uint64_t own);
 
 enum pool_answer {
     POOL_WAIT,

@@ -174,6 +174,21 @@ def test_forwarded_scripts_wait_for_memory() -> None:
     ask_at_once(["a script that writes"])
 
 
+def test_a_long_script_gets_the_memory_that_is_freed_while_it_runs() -> None:
+    value = b"x" * VALUE_BYTES
+    script = "redis.log(redis.LOG_WARNING, 'begun') for i = 1, 5e7 do end return string.rep('x', ARGV[1])"
+    for command in (("EVAL", script, 0, VALUE_BYTES), ("EVAL_RO", script, 0, VALUE_BYTES)):
+        with Node(args=SMALL_POOL) as node, node.client() as reader, node.client() as client:
+            reader.must("SET", "v", value)
+            reader.send("GET", "v")
+            reader.socket.recv(1, socket.MSG_PEEK)
+            client.send(*command)
+            eventually(lambda: "begun" in node.stderr(), what="the script runs")
+            check(reader.read() == value)
+            reply = client.read()
+            check(reply == value, command[0], str(reply)[:200])
+
+
 def test_blocked_clients_get_large_elements_once() -> None:
     with follower_of_three("--client-memory", "16MiB") as (_, follower):
         waiters = [follower.client() for _ in range(12)]
