@@ -34,7 +34,7 @@ bool call_lacks_memory(const struct call *call)
     /* during a long command other clients go on reading, so the memory may be free by now */
     uint64_t own = own_bytes(call);
     return pool_is_crowded(host->pool, own) ||
-        pool_was_crowded(host->pool, host->busy.most_held, own);
+        pool_is_crowded_at(host->pool, host->busy.most_held, own);
 }
 
 bool call_awaits_memory(const struct call *call, size_t size)
@@ -54,6 +54,7 @@ bool call_awaits_memory(const struct call *call, size_t size)
         return false; /* a long command is not run twice for the sake of the queue's order */
     }
     enum pool_answer answer = pool_ask(pool, entry, size, own);
+    /* A refused reply is already discarded, so its command must run again even if the pool has room now. */
     if (answer == POOL_STUCK || (answer == POOL_READY && client->limit != LIMIT_REPLY))
         return false;
     client->limit = LIMIT_NONE;

@@ -37,7 +37,7 @@ enum route_flags {
     ROUTE_OBJECTS = 32, /* it lists the names of ownable objects, instead of keys and values */
     ROUTE_STREAMS = 64, /* the response may last for hours: request_keep_checking() */
     ROUTE_WHILE_BUSY = 128, /* it is served from within a long command */
-    ROUTE_OWN_ORIGIN = 256, /* its GET delays writes, so no page of another origin may send it */
+    ROUTE_OWN_ORIGIN = 256, /* the GET delays writes, so it is refused to pages of other origins */
 };
 
 /* For each kind of method, the commands whose permissions the route needs, as "bucket|drop BUCKET, get KEY". The

@@ -36,7 +36,7 @@ struct http_head {
     bool repeated; /* a field that must be single came twice */
     bool partial; /* there is a Content-Range */
     bool encoded; /* Content-Encoding names something else than identity */
-    bool cross_origin; /* Sec-Fetch-Site says that a page of another origin has sent it */
+    bool cross_origin; /* Sec-Fetch-Site says that a page of another origin sent the request */
     bool close; /* the connection closes after the response */
     bool expects_continue;
 };

@@ -9,14 +9,14 @@ enum {
     IDLE_PART = 8, /* of the pool, that idle connections may hold for ever */
 };
 
-bool pool_was_crowded(const struct client_pool *pool, uint64_t held, uint64_t own)
+bool pool_is_crowded_at(const struct client_pool *pool, uint64_t held, uint64_t own)
 {
     return pool->shares.pool != 0 && held > own + pool->shares.pool / IDLE_PART;
 }
 
 bool pool_is_crowded(const struct client_pool *pool, uint64_t own)
 {
-    return pool_grant_max(pool) < pool_room(pool) || pool_was_crowded(pool, pool_held(pool), own);
+    return pool_grant_max(pool) < pool_room(pool) || pool_is_crowded_at(pool, pool_held(pool), own);
 }
 
 enum pool_answer pool_ask(

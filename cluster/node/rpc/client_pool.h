@@ -72,8 +72,8 @@ static inline uint64_t pool_grant_max(const struct client_pool *pool)
 
 /* Returns whether others hold so much that waiting for them is of use. The caller itself holds `own` bytes. */
 bool pool_is_crowded(const struct client_pool *pool, uint64_t own);
-/* Returns the same for an earlier moment, at which pool_held() was `held`. */
-bool pool_was_crowded(const struct client_pool *pool, uint64_t held, uint64_t own);
+/* Returns whether the pool counts as crowded if pool_held() is `held`. It ignores the process's memory. */
+bool pool_is_crowded_at(const struct client_pool *pool, uint64_t held, uint64_t own);
 
 enum pool_answer {
     POOL_WAIT,
