@@ -148,6 +148,21 @@ static void check_reason(struct caller *caller, struct bytes text)
             gossip ? "it" : "a majority", (int)text.size, (const char *)text.at);
 }
 
+/* The reply to an RPC may have arrived during a pause of its origin, so that pause must not use up the deadline.
+ * Only the last command of a pipeline is checked: an earlier read fails at once if a write behind it has an unknown outcome. */
+static void check_timeout(struct caller *caller, struct bytes text)
+{
+    struct sim_cluster *cluster = caller->workload->cluster;
+    const struct machine *machine = &cluster->machines[caller->machine];
+    uint64_t pause_ns = machine->woke_ns - machine->paused_ns;
+    if (machine->paused_ns < caller->invoked_ns || machine->woke_ns > cluster->now_ns ||
+        caller->answered < caller->part_count || !contains(text, "no majority of this range"))
+        return;
+    if (cluster->now_ns - caller->invoked_ns - pause_ns < NODE_DEADLINE_MS / 2 * MILLISECOND)
+        sim_cluster_violation(cluster, "m%u counts its own pause against a deadline: %.*s",
+            caller->machine, (int)text.size, (const char *)text.at);
+}
+
 /* What an error says about the command. None of them may come without a reason. */
 static enum history_outcome outcome_of(
     struct caller *caller, enum answer_error error, struct bytes text)
@@ -162,6 +177,7 @@ static enum history_outcome outcome_of(
         return HISTORY_UNKNOWN;
     case ANSWER_UNAVAILABLE:
         check_reason(caller, text);
+        check_timeout(caller, text);
         return HISTORY_FAILED;
     case ANSWER_NO_ROOM:
         cluster->result->seen[SIM_SEEN_NO_ROOM]++;

@@ -96,7 +96,7 @@ struct machine {
     bool replacing; /* joins in the place of a dead member of its name */
     uint64_t give_up_ns; /* of a join with SIM_WRONG_ADDRESS; 0: its address is right */
     uint64_t next_tick_ns, poll_ns, restart_ns, paused_until_ns, stop_by_ns;
-    uint64_t woke_ns; /* its last pause ended */
+    uint64_t paused_ns, woke_ns; /* its last pause began, and ended */
     bool in_turn;
     /* its clocks when its turn began */
     uint64_t turn_ns;

@@ -617,7 +617,8 @@ bool machine_put_back(struct machine *machine)
 
 void machine_pause(struct machine *machine, uint64_t ns)
 {
-    machine->paused_until_ns = machine->woke_ns = machine->cluster->now_ns + ns;
+    machine->paused_ns = machine->cluster->now_ns;
+    machine->paused_until_ns = machine->woke_ns = machine->paused_ns + ns;
 }
 
 void machine_freeze(struct machine *machine, bool evaluated, uint32_t looks, uint64_t ns)

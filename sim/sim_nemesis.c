@@ -805,6 +805,7 @@ void nemesis_heal(struct sim_cluster *cluster)
         nemesis->slow_until_ns[i] = nemesis->full_until_ns[i] = cluster->now_ns;
         if (nemesis->ahead_until_ns[i] != 0) nemesis->ahead_until_ns[i] = cluster->now_ns;
         machine->paused_until_ns = 0;
+        if (machine->woke_ns > cluster->now_ns) machine->woke_ns = cluster->now_ns;
         sim_clock_advance(&machine->clock, cluster->now_ns - machine->clock.true_ns);
         sim_clock_set_drift(&machine->clock, 0);
         if (!sim_disk_is_cut(machine->disk)) {

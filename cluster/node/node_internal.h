@@ -293,6 +293,7 @@ struct node_read_index {
 /* stall.c */
 struct node_stalls {
     uint64_t total_ns;
+    uint64_t paused_ns; /* the part of the total in which the loop did not run */
     /* when the node last ran without waiting for its disk, or a WAL write ended */
     uint64_t progress_ns;
     lsn_t durable; /* at that time */
@@ -719,7 +720,7 @@ void requests_turn(struct node *node);
 /* The end of the turn has made something durable, in this thread: no event will follow. */
 void requests_flushed(struct node *node);
 void requests_tick(struct node *node);
-/* stall.c: sets host.now_ns. If the node has stalled, extends the deadlines that involve no other node. */
+/* stall.c: sets host.now_ns. If the node has stalled, extends the deadlines of its own RPCs. */
 void stalls_read_clock(struct node *node);
 /* This time was work, and no wait for a majority: for tickets, for RPCs here, and for those sent to `leader`. */
 enum { ANY_LEADER = 0 };

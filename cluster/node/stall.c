@@ -6,26 +6,33 @@
  * for a checkpoint. That must not fail an RPC which the node sends to itself as the only voter of a range.
  *
  * Such an RPC still needs its deadline, which also ends a long poll or the wait for another client's lease. So only the
- * first part of each stall counts towards it. */
+ * first part of each stall counts towards it.
+ *
+ * A pause is the part of a stall in which the loop does not run. Replies wait unread meanwhile, so a pause must not fail
+ * this node's other RPCs either. */
 
 enum { STALLS_PER_DEADLINE = 16 }; /* more than the WAL writes that one RPC waits for in a row */
 
-static void extend_items(const struct node *node, const struct list *items, uint64_t stall_ns)
+static void extend_items(
+    const struct node *node, const struct list *items, uint64_t stall_ns, uint64_t pause_ns)
 {
     LIST_EACH (items, struct execution_item, link, item) {
-        if (item->origin == 0 && host_is_sole_voter(&node->host, item->range))
-            item->deadline_ns += stall_ns;
+        if (item->origin == 0)
+            item->deadline_ns += host_is_sole_voter(&node->host, item->range) ? stall_ns : pause_ns;
     }
 }
 
-static void add_stall(struct node *node, uint64_t stall_ns)
+static void add_stall(struct node *node, uint64_t stall_ns, uint64_t pause_ns)
 {
+    ASSERT(pause_ns <= stall_ns);
     node->stalls.total_ns += stall_ns;
+    node->stalls.paused_ns += pause_ns;
     LIST_EACH (&node->requests.all, struct node_request, link, request) {
-        if (host_is_sole_voter(&node->host, request->range)) request->deadline_ns += stall_ns;
+        request->deadline_ns +=
+            host_is_sole_voter(&node->host, request->range) ? stall_ns : pause_ns;
     }
-    extend_items(node, &node->requests.executions, stall_ns);
-    extend_items(node, &node->requests.awaiting, stall_ns);
+    extend_items(node, &node->requests.executions, stall_ns, pause_ns);
+    extend_items(node, &node->requests.awaiting, stall_ns, pause_ns);
 }
 
 /* A long command also holds up the election, the commit or the lookup of a leader in which its member takes part. */
@@ -77,9 +84,12 @@ void stalls_read_clock(struct node *node)
     uint64_t now_ns = host_clock_ns(&node->host);
     uint64_t deadline_ms =
         node->config.deadline_ms < NODE_DEADLINE_MS ? node->config.deadline_ms : NODE_DEADLINE_MS;
-    uint64_t from_ns = node->stalls.progress_ns + deadline_ms * MILLISECOND / STALLS_PER_DEADLINE;
+    uint64_t counted_ns = deadline_ms * MILLISECOND / STALLS_PER_DEADLINE;
+    uint64_t from_ns = node->stalls.progress_ns + counted_ns;
+    uint64_t pause_from_ns = node->host.now_ns + counted_ns;
     if (from_ns < node->host.now_ns) from_ns = node->host.now_ns;
-    if (from_ns < now_ns) add_stall(node, now_ns - from_ns);
+    if (from_ns < now_ns)
+        add_stall(node, now_ns - from_ns, pause_from_ns < now_ns ? now_ns - pause_from_ns : 0);
     node->host.now_ns = now_ns;
     if (waits_for_disk(node)) return;
     node->stalls.progress_ns = now_ns;
@@ -89,4 +99,9 @@ void stalls_read_clock(struct node *node)
 uint64_t node_running_ns(const struct node *node)
 {
     return node->host.now_ns - node->stalls.total_ns;
+}
+
+uint64_t node_awake_ns(const struct node *node)
+{
+    return node->host.now_ns - node->stalls.paused_ns;
 }

@@ -68,7 +68,7 @@ struct lane {
     bool alone; /* the oldest piece goes by itself, in its turn, and its reply may be long */
     bool needs_user; /* some piece does, or did since the lane was last empty */
     uint32_t sent, waiting; /* of the pieces that are not answered */
-    uint64_t sent_ns;
+    uint64_t sent_ns; /* by node_awake_ns() */
     uint64_t oldest; /* the first of these is not before this number */
     struct buffer
         items; /* u16 bucket, arguments: of each piece that is not answered, oldest first */
@@ -475,7 +475,7 @@ static void take_failure(struct lane *lane, enum node_outcome outcome)
     struct pipeline *pipeline = lane->pipeline;
     const struct op_host *host = pipeline->waiter.client->host;
     bool late = outcome == NODE_UNAVAILABLE ||
-        host->turn_ns(host->ctx) - lane->sent_ns >= host->deadline_ns;
+        node_awake_ns(host->node) - lane->sent_ns >= host->deadline_ns;
     uint32_t count = late ? lane->waiting : sent_until_write(lane);
     ASSERT(count <= lane->waiting);
     struct answers *sent_write = error_of(pipeline, outcome, true);
@@ -806,7 +806,7 @@ static void send_lane(struct lane *lane)
             .generations_old = node_bucket_generation(host->node) - client->generation,
             .layouts_old = node_layout_clock(host->node) - pipeline->layouts};
         enum err err = rpc_start(&lane->rpc, host, options, &body);
-        lane->sent_ns = host->turn_ns(host->ctx);
+        lane->sent_ns = node_awake_ns(host->node);
         if (err != OK) {
             const char *text;
             enum answer_error error = rpc_start_error(err, &text);

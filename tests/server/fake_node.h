@@ -45,6 +45,7 @@ struct node {
     bool cold; /* commands check whether their pages are in memory */
     bool thrashes; /* every page is evicted again before it is used */
     uint64_t disk_reads;
+    uint64_t awake_ns;
     uint32_t aborts; /* transactions that were dropped */
     uint64_t version;
     struct fake_key keys[FAKE_KEYS];

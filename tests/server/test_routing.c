@@ -796,6 +796,20 @@ Test(routing, nobody_waits_longer_than_the_deadline_because_others_wait)
     close(fd);
 }
 
+Test(routing, a_pause_of_this_node_does_not_fail_what_was_not_sent)
+{
+    int fd = dial();
+    fake_node_leads_nothing(fixture->node);
+    say(fd, "SET k 1\r\n");
+    say(fd, "SET k 2\r\n");
+    fixture->server.now_ns += fixture->server.config.deadline_ms * UINT64_C(1000000);
+    answer(NODE_UNKNOWN);
+    answer_all();
+    EXPECT(fd,
+        "-UNKNOWN the outcome is not known: the write may or may not have been applied\r\n+OK\r\n");
+    close(fd);
+}
+
 /* A leader that was asked and is silent: only of what it was asked the outcome is not known. */
 Test(routing, what_was_not_sent_by_the_deadline_is_certainly_not_written)
 {
@@ -803,7 +817,7 @@ Test(routing, what_was_not_sent_by_the_deadline_is_certainly_not_written)
     fake_node_leads_nothing(fixture->node);
     say(fd, "SET k 1\r\n");
     say(fd, "SET k 2\r\n");
-    fixture->server.now_ns += fixture->server.config.deadline_ms * UINT64_C(1000000);
+    fixture->node->awake_ns += fixture->server.config.deadline_ms * UINT64_C(1000000);
     answer(NODE_UNKNOWN);
     const char *text = heard(fd);
     cr_assert(bytes_have_prefix(bytes_of_text(text), bytes_of_text("-UNKNOWN ")), "%s", text);

@@ -47,6 +47,7 @@ struct operation {
     uint64_t id;
     uint64_t started_ns, again_ns, pause_ms;
     uint64_t started_running_ns; /* by node_running_ns() */
+    uint64_t started_awake_ns; /* by node_awake_ns() */
     uint16_t range;
     uint32_t generation; /* there was when it began: node_bucket_state() */
     bool held; /* it begins when the records here are of the present one */
@@ -320,7 +321,7 @@ struct bytes operation_key(const struct operation *operation);
 /* Tells its owner, now or at the end of the turn, and frees it. */
 void operation_finish(
     struct leaderless *leaderless, struct operation *operation, enum node_outcome outcome);
-/* The operation has taken `ms`. This node's own stalls do not count if it is the only replica. */
+/* The operation has taken `ms`. This node's pauses do not count, nor does its slow disk if it is the only replica. */
 bool operation_is_late(
     const struct leaderless *leaderless, const struct operation *operation, uint64_t ms);
 /* Returns the configuration that this node has applied. False: it has no vote there. */

@@ -318,6 +318,7 @@ enum err leaderless_start(struct leaderless *leaderless, struct leaderless_reque
     operation->range = node_range_of(leaderless->node, NODE_SPREAD, key);
     operation->started_ns = operation->again_ns = leaderless->now_ns;
     operation->started_running_ns = node_running_ns(leaderless->node);
+    operation->started_awake_ns = node_awake_ns(leaderless->node);
     operation->pause_ms = AGAIN_MS;
     if (!table_insert(&leaderless->operations, &operation->by_id, operation->id)) {
         free(operation);
@@ -466,7 +467,7 @@ bool operation_is_late(
     const struct leaderless *leaderless, const struct operation *operation, uint64_t ms)
 {
     struct node_voters voters;
-    if (!has_passed(leaderless, operation->started_ns, ms)) return false;
+    if (node_awake_ns(leaderless->node) - operation->started_awake_ns < ms * 1000000) return false;
     bool is_sole = node_voters(leaderless->node, operation->range, &voters) && voters.count == 1 &&
         voters.before_count == 0;
     return !is_sole ||

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A single node that stands still replies late, but with the real results. A connection that hangs cannot keep it from stopping."""
+"""A single node or a follower that stands still replies late, but with the real results. A connection that hangs cannot keep it from stopping."""
 
 import itertools
 import os
@@ -10,6 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import KEEP_LEADER, Cluster  # noqa: E402
 from lib import EXIT_FAILED, Node, check, eventually, labels, main  # noqa: E402
 from stopped_thread import find_thread, stopped  # noqa: E402
 
@@ -63,16 +64,26 @@ def check_no_errors(node, stall):
     check(not errors, errors)
 
 
+def pause(node: Node) -> None:
+    node.signal(signal.SIGSTOP)
+    time.sleep(STALL_SECONDS)
+    node.signal(signal.SIGCONT)
+
+
 @labels("io")
 def test_no_command_fails_after_a_long_command_or_a_pause():
     def stall():
         node.client().must("DEBUG", "SLEEP", STALL_SECONDS)
-        node.signal(signal.SIGSTOP)
-        time.sleep(STALL_SECONDS)
-        node.signal(signal.SIGCONT)
+        pause(node)
 
     with Node(args=["--ranges", 4, "--enable-debug-command", "yes"]) as node:
         check_no_errors(node, stall)
+
+
+def test_no_command_fails_after_a_pause_of_a_follower() -> None:
+    with Cluster(3, ranges=1, args=KEEP_LEADER) as cluster:
+        follower = next(node for node in cluster if cluster.leaders()[node.name] == 0)
+        check_no_errors(follower, lambda: pause(follower))
 
 
 def test_a_count_that_begins_right_before_a_long_command():

@@ -47,6 +47,11 @@ int64_t node_now_ms(const struct node *node)
     return START_MS + (int64_t)(played.now_ns / 1000000) + node->ahead_ms;
 }
 
+uint64_t node_awake_ns(const struct node *node)
+{
+    return node_running_ns(node);
+}
+
 uint64_t node_running_ns(const struct node *node)
 {
     (void)node;
