@@ -189,6 +189,23 @@ def test_a_long_script_gets_the_memory_that_is_freed_while_it_runs() -> None:
             check(reply == value, command[0], str(reply)[:200])
 
 
+@labels("long")
+def test_refused_replies_leave_room_for_those_that_fit() -> None:
+    values = {"large": os.urandom(VALUE_BYTES), "small": os.urandom(MIB)}
+    with follower_of_three(*SMALL_POOL) as (_, follower), follower.client() as holder:
+        holder.must("CONFIG", "SET", "notify-keyspace-events", "Em")  # with these events, a follower forwards its reads
+        for key, value in values.items():
+            holder.must("SET", key, value)
+        holder.send("GET", "large")
+        holder.socket.recv(1, socket.MSG_PEEK)
+        keys = list(values) * (CLIENTS // 2)
+        with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
+            replies = list(pool.map(lambda key: follower.client().cmd("GET", key), keys))
+        check(all(isinstance(reply, RespError) for reply in replies[::2]), "the holder leaves no room for a large reply")
+        refusals = [reply for reply in replies[1::2] if reply != values["small"]]
+        check(not refusals, len(refusals), refusals[:1])
+
+
 def test_blocked_clients_get_large_elements_once() -> None:
     with follower_of_three("--client-memory", "16MiB") as (_, follower):
         waiters = [follower.client() for _ in range(12)]
