@@ -149,7 +149,8 @@ static void check_reason(struct caller *caller, struct bytes text)
 }
 
 /* The reply to an RPC may have arrived during a pause of its origin, so that pause must not use up the deadline.
- * Only the last command of a pipeline is checked: an earlier read fails at once if a write behind it has an unknown outcome. */
+ * Only the last command of a pipeline is checked. An earlier read fails at once if a write behind it has an unknown
+ * outcome. */
 static void check_timeout(struct caller *caller, struct bytes text)
 {
     struct sim_cluster *cluster = caller->workload->cluster;

@@ -8,8 +8,8 @@
  * Such an RPC still needs its deadline, which also ends a long poll or the wait for another client's lease. So only the
  * first part of each stall counts towards it.
  *
- * A pause is the part of a stall in which the loop does not run. Replies wait unread meanwhile, so a pause must not fail
- * this node's other RPCs either. */
+ * A pause is the part of a stall in which the loop does not run. Replies wait unread meanwhile, so a pause must not
+ * fail this node's other RPCs either. */
 
 enum { STALLS_PER_DEADLINE = 16 }; /* more than the WAL writes that one RPC waits for in a row */
 

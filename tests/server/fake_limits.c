@@ -10,8 +10,15 @@
 #include "cluster/node/read/read_index.h"
 #include "cluster/node/txn/marks.h"
 #include "cluster/node/txn/txn.h"
+#include "tests/server/fake_node.h"
 
-/* The fake node has no large transactions, no long commands, no estimated counts and no reads at followers. */
+/* The fake node has no large transactions, no long commands, no estimated counts and no reads at followers.
+ * A test sets the clock of its deadlines. */
+
+uint64_t node_awake_ns(const struct node *node)
+{
+    return node->awake_ns;
+}
 
 void node_txn_allow_large(struct node *node)
 {

@@ -1168,11 +1168,6 @@ uint32_t node_replicas(const struct node *node)
     return 3;
 }
 
-uint64_t node_awake_ns(const struct node *node)
-{
-    return node->awake_ns;
-}
-
 uint64_t node_running_ns(const struct node *node)
 {
     (void)node;

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""A single node or a follower that stands still replies late, but with the real results. A connection that hangs cannot keep it from stopping."""
+"""A single node or a follower that stands still replies late, but with the real results.
+
+A connection that hangs cannot keep a node from stopping."""
 
 import itertools
 import os
