@@ -69,6 +69,20 @@ static struct pubsub_position end_of_term_before(struct pubsub_position position
         .range = position.range, .epoch = position.epoch - 1, .count = PUBSUB_TERM_END};
 }
 
+/* Returns the link that waits for the earliest term of the range that `link` waits for. Its wait is given up first:
+ * the messages behind it are here already, and would otherwise count as late. */
+static const struct link *first_waiting(struct pubsub *pubsub, const struct link *link)
+{
+    const struct link *first = link;
+    for (size_t i = 0; i < pubsub->links.count && link->awaited.range != 0; i++) {
+        const struct link *other = pubsub->links.at[i];
+        if (other->stalled_ns != 0 && other->awaited.range == first->awaited.range &&
+            other->awaited.epoch < first->awaited.epoch && !has_reached(pubsub, other->awaited))
+            first = other;
+    }
+    return first;
+}
+
 /* ---- receiving ---- */
 
 bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered_record *record)
@@ -90,7 +104,13 @@ bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered
         bool may_end = sequence->passed.epoch + 1 == awaited.epoch;
         awaited = end_of_term_before(awaited);
         if (may_end) awaited.node = sequence->passed.node;
-        if (now.epoch == 0) sequence->given_up = awaited; /* no earlier leader was heard */
+        if (now.epoch == 0) {
+            /* No earlier leader was heard. But one may have messages behind the wait of another link. */
+            link->awaited = awaited;
+            uint64_t earliest = first_waiting(pubsub, link)->awaited.epoch;
+            sequence->given_up = awaited;
+            sequence->given_up.epoch = earliest;
+        }
     }
     if (has_reached(pubsub, awaited)) return false;
     if (link->stalled_ns == 0) link->stalled_ns = pubsub->config.now_ns(pubsub->config.ctx);
@@ -314,20 +334,6 @@ static bool is_overdue(struct pubsub *pubsub, struct link *link)
         (other->busy_ns > link->stalled_ns || (other->behind && other->stalled_ns == 0)))
         link->stalled_ns = now_ns;
     return now_ns - link->stalled_ns >= patience_ns;
-}
-
-/* Returns the link that waits for the earliest term of the range that `overdue` waits for. Its wait is given up first:
- * the messages behind it are here already, and would otherwise count as late. */
-static const struct link *first_waiting(struct pubsub *pubsub, const struct link *overdue)
-{
-    const struct link *first = overdue;
-    for (size_t i = 0; i < pubsub->links.count && overdue->awaited.range != 0; i++) {
-        const struct link *link = pubsub->links.at[i];
-        if (link->stalled_ns != 0 && link->awaited.range == first->awaited.range &&
-            link->awaited.epoch < first->awaited.epoch && !has_reached(pubsub, link->awaited))
-            first = link;
-    }
-    return first;
 }
 
 void order_turn(struct pubsub *pubsub)

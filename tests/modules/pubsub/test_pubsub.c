@@ -504,6 +504,18 @@ Test(pubsub, a_new_node_takes_no_message_of_a_term_before_the_first_that_it_has_
     cr_assert_eq(three->gaps, 1);
 }
 
+Test(pubsub, a_new_node_skips_no_term_whose_messages_are_behind_a_wait)
+{
+    subscribe(restart(3), TOPIC_CHANNEL, "news");
+    pubsub_await(two->pubsub, position_of(one, 1, 7));
+    publish_at(two, ORDER_ONLY, position_of(two, 2, 1));
+    pubsub_pass(two->pubsub, position_of(two, 2, PUBSUB_TERM_END));
+    turns(10);
+    publish_at(one, ORDER_ONLY, position_of(one, 3, 2));
+    turns(10);
+    cr_assert(three->got[0] == 2 && three->gaps == 0);
+}
+
 Test(pubsub, a_node_that_has_never_heard_a_leader_delivers_the_copies_of_what_it_skipped)
 {
     one->cut = true;
