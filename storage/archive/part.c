@@ -25,6 +25,7 @@ struct backup_part {
     /* under the lock */
     struct buffer ring[AHEAD];
     uint32_t first, count;
+    bool has_large_block; /* in the ring, or with the owner, which has not asked for another since */
     bool ended; /* the thread is past its last use of anything here */
     enum err result; /* OK: there is more to come */
 
@@ -163,24 +164,20 @@ static enum err make_block(struct backup_part *part, struct buffer *block)
     undo_log_pause(image_undo_log(part->config.image));
     if (err == ERR_NOT_FOUND) undo_log_finish(image_undo_log(part->config.image));
     TRY(err);
+    if (part->values.given) image_cursor_drop_value(&part->values.cursor);
     err = backup_pack_unplaced(BACKUP_ENTRIES, entries, buffer_view(&part->raw), block);
     buffer_reset(&part->raw, 4 * (size_t)BACKUP_RAW_TARGET);
     return err;
 }
 
-/* A block with a large value stands for several. */
-static bool is_far_ahead(const struct backup_part *part)
-{
-    const struct buffer *newest = &part->ring[(part->first + part->count + AHEAD - 1) % AHEAD];
-    return part->count == AHEAD || newest->size > 2 * (size_t)BACKUP_RAW_TARGET;
-}
-
+/* Clients' writes are admitted without regard to the memory that this thread is about to take. So it makes no block
+ * ahead of a large one, and a backup has at most two copies of a large value. */
 static void work(void *ctx)
 {
     struct backup_part *part = ctx;
     thread_lock(&part->thread);
     while (!part->thread.stop && part->result == OK) {
-        if (is_far_ahead(part)) {
+        if (part->count == AHEAD || part->has_large_block) {
             thread_wait(&part->thread);
             continue;
         }
@@ -188,6 +185,7 @@ static void work(void *ctx)
         struct buffer block = {0};
         enum err err = make_block(part, &block);
         thread_lock(&part->thread);
+        part->has_large_block = block.size > 2 * (size_t)BACKUP_RAW_TARGET;
         if (err == OK)
             part->ring[(part->first + part->count++) % AHEAD] = block;
         else
@@ -245,10 +243,11 @@ enum err backup_part_next(struct backup_part *part, struct buffer *block_out)
         part->ring[part->first] = (struct buffer){0};
         part->first = (part->first + 1) % AHEAD;
         part->count--;
-        thread_wake(&part->thread);
     } else {
+        part->has_large_block = false;
         err = part->result == OK ? ERR_AGAIN : part->result;
     }
+    thread_wake(&part->thread);
     thread_unlock(&part->thread);
     return err;
 }

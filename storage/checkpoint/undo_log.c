@@ -312,6 +312,11 @@ enum err undo_cursor_open(
     return OK;
 }
 
+void undo_cursor_drop_value(struct undo_cursor *cursor)
+{
+    buffer_reset(&cursor->value, FLUSH_BYTES);
+}
+
 void undo_cursor_close(struct undo_cursor *cursor)
 {
     cursor->log->ops->cursor_close(cursor->store);

@@ -42,6 +42,8 @@ enum err undo_cursor_open(struct undo_log *log, uint16_t range, struct bytes fir
 /* As kv_ops.cursor_next(). ERR_UNREADABLE also if a walk of the whole range has not found all of its keys. */
 enum err undo_cursor_next(
     struct undo_cursor *cursor, struct bytes *key_out, struct value *value_out) MUST_CHECK;
+/* Frees the cursor's copy of a large value. The value that it has last returned becomes invalid. */
+void undo_cursor_drop_value(struct undo_cursor *cursor);
 void undo_cursor_close(struct undo_cursor *cursor);
 /* Ends the reader's snapshot until a cursor moves again. What the cursors have returned stays valid. */
 void undo_log_pause(struct undo_log *log);

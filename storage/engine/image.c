@@ -143,6 +143,11 @@ enum err image_cursor_open(
     return OK;
 }
 
+void image_cursor_drop_value(struct image_cursor *cursor)
+{
+    if (cursor->taken) undo_cursor_drop_value(cursor->store); /* else its value is yet to come */
+}
+
 void image_cursor_close(struct image_cursor *cursor)
 {
     undo_cursor_close(cursor->store);

@@ -53,6 +53,8 @@ enum err image_cursor_open(struct image *image, uint16_t range, struct bytes fir
 /* Key and value borrow until the next call. ERR_NOT_FOUND at the end; ERR_CORRUPT: this value is damaged. */
 enum err image_cursor_next(
     struct image_cursor *cursor, struct bytes *key_out, struct value *value_out) MUST_CHECK;
+/* As undo_cursor_drop_value(). */
+void image_cursor_drop_value(struct image_cursor *cursor);
 void image_cursor_close(struct image_cursor *cursor);
 
 /* ---- for the engine ---- */

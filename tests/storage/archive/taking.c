@@ -36,7 +36,10 @@ enum err taking_fix(
     for (int i = 0; i < 16; i++)
         header.cluster_id[i] = (uint8_t)(i * 0x11);
     TRY(backup_writer_begin(&taking->writer, &header, records, &taking->out));
-    struct backup_part_config config = {.image = taking->image, .ranges = ids, .count = ranges + 1};
+    struct backup_part_config config = {.image = taking->image,
+        .ranges = ids,
+        .count = ranges + 1,
+        .background = taking->background};
     return backup_part_open(&config, &taking->part);
 }
 

@@ -12,6 +12,7 @@ struct taking {
     struct backup_part *part;
     struct backup_writer writer;
     struct buffer out; /* the file so far */
+    bool background; /* a thread makes the blocks; set it before taking_fix() */
 };
 
 void taking_begin(struct taking *taking, struct engine *engine);

@@ -1,5 +1,6 @@
 #define _GNU_SOURCE
 #include <criterion/criterion.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -163,15 +164,22 @@ Test(backup, an_empty_store_can_be_backed_up_and_restored)
     scene_close(&scene);
 }
 
-Test(backup, the_largest_value_goes_through)
+/* Returns VALUE_SIZE_MAX bytes that cannot be compressed. */
+static uint8_t *largest_value(void)
 {
-    struct scene scene;
-    scene_open(&scene, 1);
     uint8_t *value = malloc(VALUE_SIZE_MAX);
     struct prng prng;
     prng_init(&prng, 3);
     for (size_t i = 0; i < VALUE_SIZE_MAX; i += 8)
         store_u64(value + i, prng_next(&prng));
+    return value;
+}
+
+Test(backup, the_largest_value_goes_through)
+{
+    struct scene scene;
+    scene_open(&scene, 1);
+    uint8_t *value = largest_value();
     harness_put(&scene.store, 0, "in the image", bytes_of(value, VALUE_SIZE_MAX), 0);
     harness_checkpoint(&scene.store);
     value[0]++;
@@ -179,6 +187,55 @@ Test(backup, the_largest_value_goes_through)
     free(value);
     take_backup(&scene.store, scene.file, &scene.before, NULL, NULL);
     restore_and_compare(&scene);
+    scene_close(&scene);
+}
+
+static size_t heap_bytes(void)
+{
+#ifdef __SANITIZE_ADDRESS__
+    size_t __sanitizer_get_current_allocated_bytes(void);
+    return __sanitizer_get_current_allocated_bytes();
+#else
+    struct mallinfo2 heap = mallinfo2();
+    return heap.uordblks + heap.hblkhd;
+#endif
+}
+
+Test(backup, a_large_value_is_held_once_while_its_block_is_sent)
+{
+    enum { VALUES = 3, SENDING_US = 300000 };
+    struct scene scene;
+    scene_open(&scene, 1);
+    uint8_t *value = largest_value();
+    for (int i = 0; i < VALUES; i++) {
+        char key[] = {(char)('a' + i), '\0'};
+        harness_put(&scene.store, 0, key, bytes_of(value, VALUE_SIZE_MAX), 0);
+        harness_checkpoint(&scene.store);
+    }
+    free(value);
+    struct taking taking;
+    taking_begin(&taking, scene.store.engine);
+    while (!taking_is_ready(&taking)) {
+        engine_checkpoint_step(scene.store.engine);
+        cr_assert_eq(engine_poll(scene.store.engine), OK);
+    }
+    size_t before = heap_bytes();
+    taking.background = true;
+    cr_assert_eq(taking_fix(&taking, scene.store.metas, 1, scene.store.applied), OK);
+    int blocks = 0;
+    for (enum err err = OK; err != ERR_NOT_FOUND;) {
+        struct buffer block = {0};
+        err = backup_part_next(taking.part, &block);
+        cr_assert(err == OK || err == ERR_AGAIN || err == ERR_NOT_FOUND, "%s", err_name(err));
+        usleep(err == OK ? SENDING_US : 1000);
+        if (err == OK) {
+            cr_assert_lt(heap_bytes(), before + block.capacity + VALUE_SIZE_MAX / 2);
+            blocks++;
+        }
+        buffer_deinit(&block);
+    }
+    cr_assert_eq(blocks, VALUES);
+    taking_end(&taking);
     scene_close(&scene);
 }
 
