@@ -145,7 +145,7 @@ int64_t node_now_ms(const struct node *node);
 void node_hear_time(struct node *node, int64_t time_ms);
 /* A monotonic clock that leaves out most of each stall of this process or its disk (cluster/node/stall.c). */
 uint64_t node_running_ns(const struct node *node);
-/* Returns a clock that leaves out only the pauses of the loop, and goes on while the node waits for its disk. */
+/* Returns a clock that leaves out each pause of the loop, except its first 125 ms. It counts waits for the disk. */
 uint64_t node_awake_ns(const struct node *node);
 /* Takes the time anew; once at the start of a loop turn. */
 void node_turn_begin(struct node *node);

@@ -13,12 +13,18 @@
 
 enum { STALLS_PER_DEADLINE = 16 }; /* more than the WAL writes that one RPC waits for in a row */
 
+static uint64_t extension_ns(
+    const struct node *node, uint16_t range, uint64_t stall_ns, uint64_t pause_ns)
+{
+    return host_is_sole_voter(&node->host, range) ? stall_ns : pause_ns;
+}
+
 static void extend_items(
     const struct node *node, const struct list *items, uint64_t stall_ns, uint64_t pause_ns)
 {
     LIST_EACH (items, struct execution_item, link, item) {
         if (item->origin == 0)
-            item->deadline_ns += host_is_sole_voter(&node->host, item->range) ? stall_ns : pause_ns;
+            item->deadline_ns += extension_ns(node, item->range, stall_ns, pause_ns);
     }
 }
 
@@ -27,10 +33,8 @@ static void add_stall(struct node *node, uint64_t stall_ns, uint64_t pause_ns)
     ASSERT(pause_ns <= stall_ns);
     node->stalls.total_ns += stall_ns;
     node->stalls.paused_ns += pause_ns;
-    LIST_EACH (&node->requests.all, struct node_request, link, request) {
-        request->deadline_ns +=
-            host_is_sole_voter(&node->host, request->range) ? stall_ns : pause_ns;
-    }
+    LIST_EACH (&node->requests.all, struct node_request, link, request)
+        request->deadline_ns += extension_ns(node, request->range, stall_ns, pause_ns);
     extend_items(node, &node->requests.executions, stall_ns, pause_ns);
     extend_items(node, &node->requests.awaiting, stall_ns, pause_ns);
 }

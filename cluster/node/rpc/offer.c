@@ -131,8 +131,8 @@ static bool reserve_reply(struct node *node, struct node_request *request)
     /* The reply replaces the request, for which the first in the queue may be waiting. */
     enum pool_answer answer =
         size <= own ? POOL_READY : pool_ask(pool, &request->reply_entry, size, own);
-    /* The owner refuses the reply to a read that does not fit. Reads go one at a time, or their reservations would
-     * leave room for none of them. The owner must take the reply to a write. */
+    /* The client's connection refuses the reply to a read that does not fit. Reads go one at a time, or their
+     * reservations would leave room for none of them. The reply to a write is never refused. */
     bool may_overdraw = request->read_only ? pool->reserved_bytes == 0
                                            : pool_used(pool) <= pool->shares.total + own;
     if (answer == POOL_WAIT || (answer == POOL_STUCK && !may_overdraw)) return false;

@@ -105,7 +105,7 @@ bool order_stalls(struct pubsub *pubsub, struct link *link, const struct ordered
         awaited = end_of_term_before(awaited);
         if (may_end) awaited.node = sequence->passed.node;
         if (now.epoch == 0) {
-            /* No earlier leader was heard. But one may have messages behind the wait of another link. */
+            /* Skip the earlier terms, except those whose messages are queued in a link that waits. */
             link->awaited = awaited;
             uint64_t earliest = first_waiting(pubsub, link)->awaited.epoch;
             sequence->given_up = awaited;
