@@ -180,6 +180,7 @@ struct report_cache {
     struct bucket_counters buckets_rated[NODE_BUCKETS_MAX];
     double commands_per_s, asked_per_s, in_per_s, out_per_s; /* in the second before */
     uint64_t loop_cpu_us; /* that the event loop has run or waited for a core, at rated_ns */
+    uint64_t awake_ns, loop_faults; /* node_awake_ns() and the event loop's page faults, at rated_ns */
     double loop_share; /* of a core, averaged over the last seconds */
     struct thread_load {
         uint64_t cpu_ns; /* at rated_ns */

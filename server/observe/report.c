@@ -12,6 +12,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/logger.h"
 #include "cluster/node/level.h"
 #include "cluster/node/placement/survey.h"
 #include "exec/call/mode.h"
@@ -42,6 +43,12 @@ static uint64_t micros(struct timeval time)
     return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_usec;
 }
 
+static uint64_t loop_faults(void)
+{
+    struct rusage usage;
+    return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_majflt : 0;
+}
+
 void sample_take(struct server *server, struct sample *sample)
 {
     struct statvfs disk;
@@ -50,7 +57,7 @@ void sample_take(struct server *server, struct sample *sample)
     engine_stats(node_engine(server->node), &sample->engine);
     sample->own_memory = heap_own_memory(&sample->page_cache);
     sample->rss = sample->own_memory + sample->page_cache;
-    if (getrusage(RUSAGE_THREAD, &usage) == 0) sample->loop_faults = (uint64_t)usage.ru_majflt;
+    sample->loop_faults = loop_faults();
     if (statvfs(server->config.data, &disk) == 0) {
         sample->disk_free = (uint64_t)disk.f_bavail * disk.f_frsize;
         sample->disk_total = (uint64_t)disk.f_blocks * disk.f_frsize;
@@ -127,6 +134,25 @@ static double rate_of(uint64_t now, uint64_t then, double seconds)
     return (double)(now < then ? now : now - then) / seconds;
 }
 
+/* Tells the operator why a member loses its leaderships. A long command is no such pause: it sends keepalives. */
+static void log_pauses(struct server *server, uint64_t passed_ns, uint64_t cpu_us)
+{
+    enum { PAUSED_MS_MIN = 400 };
+    struct report_cache *cache = &server->report;
+    uint64_t awake_ns = node_awake_ns(server->node), faults = loop_faults();
+    int64_t paused_ms = (int64_t)(passed_ns - (awake_ns - cache->awake_ns)) / 1000000;
+    if (cache->rated_ns != 0 && paused_ms >= PAUSED_MS_MIN && !node_alone(server->node)) {
+        log_warn("the event loop was blocked, which can cause elections; check the disk's latency "
+                 "and the machine's load",
+            "period_ms=%llu blocked_ms=%lld page_faults=%llu runnable_ms=%llu",
+            (unsigned long long)passed_ns / 1000000, (long long)paused_ms,
+            (unsigned long long)(faults - cache->loop_faults),
+            (unsigned long long)(cpu_us - cache->loop_cpu_us) / 1000);
+    }
+    cache->awake_ns = awake_ns;
+    cache->loop_faults = faults;
+}
+
 void report_tick(struct server *server)
 {
     struct report_cache *cache = &server->report;
@@ -151,6 +177,7 @@ void report_tick(struct server *server)
             load->busy = rate_of(cpu_ns, load->cpu_ns, seconds) / 1e9;
         load->cpu_ns = cpu_ns;
     }
+    log_pauses(server, at - cache->rated_ns, cpu_us);
     cache->rated_ns = at;
     cache->rated = *now;
     cache->loop_cpu_us = cpu_us;
