@@ -37,7 +37,7 @@ enum machine_state {
 
 /* What the monitor remembers of a group on one machine while its process lives. */
 struct watched {
-    bool leads;
+    uint16_t leader; /* 0: it knows none */
     uint64_t term, applied, committed;
     uint64_t serves_ns; /* answers since then, by the machine's monotonic clock; 0: does not */
 };
@@ -155,6 +155,7 @@ struct scenario {
     bool gathered; /* the databases begin gathered in every run */
     bool grows; /* the first machine serves alone for a while, and no operator regroups */
     bool long_commands; /* some writes keep their machine busy for seconds */
+    bool slow_turns; /* the event loop of the first machine runs only about three times a second */
     bool large; /* transactions take many entries, and collectors edit strings in pages */
     bool documents; /* JSON documents and Bloom filters are edited, in some runs during an upgrade */
     bool planned; /* no command may fail: at most one process is away, and nothing else is wrong */

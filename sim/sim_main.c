@@ -114,8 +114,8 @@ static const struct option_spec flags[] = {
     {"scenario", "NAME", OPTION_TEXT, FIELD(scenario), "",
         "cluster, partition, crash, membership, disk, clock, freeze, all, folder, rollback, full, "
         "slow, expiry, ranges, keyspace, backup, continuous, restore, own, jobs, scripts, quorum, "
-        "voters, doubt, gossip, buckets, guests, watch, planned, failover, resend, blocking, "
-        "collections, transactions, regroup, order, growth, replicas, quorum-replicas, large, "
+        "voters, doubt, gossip, buckets, guests, watch, planned, failover, slow-turns, resend, "
+        "blocking, collections, transactions, regroup, order, growth, replicas, quorum-replicas, large, "
         "busy, streams, documents, search, pubsub, messages, messages-resend, messages-planned, eviction, users or "
         "mending; with one node calm, crash, cache, "
         "torn, eio, full, store, rot, clock or mixed; drawn from the seed if absent (those up to "

@@ -133,7 +133,7 @@ static void check_group(struct machine *machine, uint16_t group)
     uint64_t applied = engine_range_applied(node_engine(machine->node), group);
     /* a replica that was left out shows what the leader reports, not what it has; a leader shows its own */
     bool own = range.leader == machine->number;
-    bool back = own && watched->leads &&
+    bool back = own && watched->leader == machine->number &&
         (range.term < watched->term || range.committed < watched->committed);
     if (back || applied < watched->applied)
         sim_cluster_violation(machine->cluster,
@@ -143,6 +143,10 @@ static void check_group(struct machine *machine, uint16_t group)
             (unsigned long long)range.term, (unsigned long long)watched->committed,
             (unsigned long long)range.committed, (unsigned long long)watched->applied,
             (unsigned long long)applied);
+    if (machine->cluster->nemesis.scenario.slow_turns && watched->leader != 0 &&
+        range.leader == 0 && range.term == watched->term && watched->leader != machine->number)
+        sim_cluster_violation(machine->cluster,
+            "m%u has given up on the leader of range %u, which runs", machine->index, group);
     if (range.applied > range.committed)
         sim_cluster_violation(machine->cluster, "range %u on m%u applied %llu of %llu committed",
             group, machine->index, (unsigned long long)range.applied,
@@ -156,7 +160,7 @@ static void check_group(struct machine *machine, uint16_t group)
         serves_ns = watched->serves_ns != 0 && range.term == watched->term
             ? watched->serves_ns
             : machine->clock.monotonic_ns;
-    *watched = (struct watched){.leads = own,
+    *watched = (struct watched){.leader = range.leader,
         .term = range.term,
         .applied = applied,
         .committed = range.committed,

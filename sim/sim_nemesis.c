@@ -275,6 +275,11 @@ static void processes(struct sim_cluster *cluster)
         machine_pause(machine, between_ms(nemesis, 20, 5000));
         count(cluster, SIM_FAULT_PAUSE, "pause of", machine->index);
     }
+    machine = &cluster->machines[0];
+    if (nemesis->scenario.slow_turns && is_running(machine) && machine->woke_ns < cluster->now_ns) {
+        machine_pause(machine, between_ms(nemesis, 300, 400));
+        count(cluster, SIM_FAULT_PAUSE, "pause of", 0);
+    }
     /* most are as long as matters: longer than any lease, deadline or memory of either */
     uint64_t most_ms = prng_chance(&nemesis->prng, 1, 4) ? 60000 : 15000;
     if (happens(nemesis, SIM_FAULT_FREEZE) &&

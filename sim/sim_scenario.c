@@ -410,6 +410,7 @@ static const struct scenario scenarios[] = {
             [SIM_FAULT_TRANSFER] = 2000,
             [SIM_FAULT_STOP] = 1000}},
     {.name = "failover", .planned = true, .rates = {[SIM_FAULT_KILL] = 200000}},
+    {.name = "slow-turns", .slow_turns = true},
     {.name = "blocking",
         .regrouped = ACTORS,
         .workers = true,

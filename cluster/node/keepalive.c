@@ -54,14 +54,33 @@ static bool is_due(const struct node *node)
     return host_clock_ns(&node->host) - node->host.now_ns >= NODE_KEEPALIVE_MS * MILLISECOND;
 }
 
+static void send_raft_keepalives(struct node *node)
+{
+    for (uint32_t i = 0; i < node->host.group_slots; i++) {
+        if (node->host.groups[i] != NULL) group_send_keepalives(node->host.groups[i]);
+    }
+    wire_hurry(&node->host);
+}
+
 void node_keep_alive(struct node *node)
 {
     if (!is_due(node) || node->host.failed) return;
     uint64_t worked_ns = take_work(node);
-    for (uint32_t i = 0; i < node->host.group_slots; i++) {
-        if (node->host.groups[i] != NULL) group_send_keepalives(node->host.groups[i]);
-    }
+    send_raft_keepalives(node);
     tell_peers(node, worked_ns);
+    peers_flush(node, true);
+}
+
+/* This node's Raft clock leaves out most of a pause (host_tick()), but the election timers of its peers have run on.
+ * So the next regular heartbeat could come too late, especially if this turn is slow too. */
+void keepalive_turn_begin(struct node *node)
+{
+    uint64_t before_ns = node->host.now_ns;
+    stalls_read_clock(node);
+    node->keepalive.turn_ns = node->host.now_ns;
+    if (node->host.now_ns - before_ns < NODE_KEEPALIVE_MS * MILLISECOND) return;
+    if (node->membership.alone || node->host.opening || node->host.failed) return;
+    send_raft_keepalives(node);
     peers_flush(node, true);
 }
 

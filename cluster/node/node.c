@@ -295,8 +295,7 @@ void node_turn_begin(struct node *node)
 {
     hybrid_clock_advance(&node->host.clock, &node->config.io->clock);
     node->now_ms = hybrid_clock_ms(&node->host.clock);
-    stalls_read_clock(node);
-    node->keepalive.turn_ns = node->host.now_ns;
+    keepalive_turn_begin(node);
     node->stays.tries = 0;
 }
 

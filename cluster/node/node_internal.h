@@ -545,6 +545,8 @@ void receive_start(struct node *node);
 void receive_poll(struct node *node);
 
 /* keepalive.c */
+/* Reads the monotonic clock, and sends keepalives if the event loop has paused since the last reading. */
+void keepalive_turn_begin(struct node *node);
 /* A large transaction or message has advanced, so those who wait behind it get more time. */
 void keepalive_note_transfer(struct replica_host *host);
 bool keepalive_on_message(struct node *node, struct peer *peer, const struct message *message);

@@ -507,6 +507,8 @@ void wire_encode_raft(uint8_t *at, const struct raft_message *message);
 enum err wire_decode_raft(struct bytes bytes, struct raft_message *message_out) MUST_CHECK;
 /* Sends what has collected for a peer; lazy messages alone only with `lazy_too`, when they have waited enough. */
 void wire_flush(struct replica_host *host, uint16_t to, bool lazy_too);
+/* Makes the next wire_flush() send the lazy messages, too. */
+void wire_hurry(struct replica_host *host);
 void wire_free(struct replica_host *host);
 size_t wire_queued(struct replica_host *host, uint16_t to, enum net_lane lane);
 

@@ -297,6 +297,14 @@ void wire_send_raft(struct replica_host *host, uint16_t group, const struct raft
     store_u64(at + WIRE_RAFT_SIZE, host->log.durable); /* for cluster/node/membership/moved.h */
 }
 
+void wire_hurry(struct replica_host *host)
+{
+    for (size_t to = 0; to < host->wire.outboxes.count; to++) {
+        struct outbox *outbox = host->wire.outboxes.at[to];
+        if (outbox != NULL && outbox->lazy_ns != 0) outbox->lanes[NET_CONTROL].urgent = true;
+    }
+}
+
 void wire_flush(struct replica_host *host, uint16_t to, bool lazy_too)
 {
     struct outbox *outbox = to < host->wire.outboxes.count ? host->wire.outboxes.at[to] : NULL;

@@ -35,6 +35,18 @@ static void tick(void)
     settle();
 }
 
+Test(followers, get_a_heartbeat_after_each_pause_of_the_leader)
+{
+    begin_as_leader(false);
+    world.node->membership.alone = false;
+    for (int i = 0; i < 4; i++) {
+        pass(300);
+        node_tick(world.node);
+        cr_assert(has_sent(2, WIRE_RAFT, RAFT_HEARTBEAT) && has_sent(3, WIRE_RAFT, RAFT_HEARTBEAT));
+        settle();
+    }
+}
+
 Test(followers, a_spare_follower_gets_its_entries_with_the_next_tick)
 {
     begin_with_spare();
