@@ -25,7 +25,7 @@ struct backup_part {
     /* under the lock */
     struct buffer ring[AHEAD];
     uint32_t first, count;
-    bool has_large_block; /* in the ring, or with the owner, which has not asked for another since */
+    bool has_large_block; /* one is in the ring, or the event loop is still sending it */
     bool ended; /* the thread is past its last use of anything here */
     enum err result; /* OK: there is more to come */
 

@@ -145,7 +145,8 @@ enum err image_cursor_open(
 
 void image_cursor_drop_value(struct image_cursor *cursor)
 {
-    if (cursor->taken) undo_cursor_drop_value(cursor->store); /* else its value is yet to come */
+    /* otherwise the store's cursor holds a value that image_cursor_next() has not returned yet */
+    if (cursor->taken) undo_cursor_drop_value(cursor->store);
 }
 
 void image_cursor_close(struct image_cursor *cursor)

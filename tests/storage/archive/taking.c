@@ -15,6 +15,14 @@ bool taking_is_ready(const struct taking *taking)
     return err == OK;
 }
 
+void taking_wait(struct taking *taking)
+{
+    while (!taking_is_ready(taking)) {
+        engine_checkpoint_step(taking->engine);
+        cr_assert_eq(engine_poll(taking->engine), OK);
+    }
+}
+
 enum err taking_fix(
     struct taking *taking, const struct range_meta *metas, uint32_t ranges, lsn_t lsn)
 {

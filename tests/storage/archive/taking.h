@@ -18,6 +18,8 @@ struct taking {
 void taking_begin(struct taking *taking, struct engine *engine);
 /* The moment may be chosen. Until then: turns of the engine. */
 bool taking_is_ready(const struct taking *taking);
+/* Runs the engine until taking_is_ready(). */
+void taking_wait(struct taking *taking);
 /* This is the moment, at which the ranges 0 to `ranges` are where `metas` says. ERR_CLOSED: a range is not there. */
 enum err taking_fix(
     struct taking *taking, const struct range_meta *metas, uint32_t ranges, lsn_t lsn) MUST_CHECK;

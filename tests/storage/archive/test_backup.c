@@ -66,10 +66,7 @@ static void take_backup(struct harness *store, const char *file, struct buffer *
 {
     struct taking taking;
     taking_begin(&taking, store->engine);
-    while (!taking_is_ready(&taking)) {
-        engine_checkpoint_step(store->engine);
-        cr_assert_eq(engine_poll(store->engine), OK);
-    }
+    taking_wait(&taking);
     if (between != NULL) between(ctx, store); /* what comes until the moment is in it */
     if (dump != NULL) harness_dump(store, dump);
     uint32_t ranges = store->folder.identity.ranges;
@@ -215,10 +212,7 @@ Test(backup, a_large_value_is_held_once_while_its_block_is_sent)
     free(value);
     struct taking taking;
     taking_begin(&taking, scene.store.engine);
-    while (!taking_is_ready(&taking)) {
-        engine_checkpoint_step(scene.store.engine);
-        cr_assert_eq(engine_poll(scene.store.engine), OK);
-    }
+    taking_wait(&taking);
     size_t before = heap_bytes();
     taking.background = true;
     cr_assert_eq(taking_fix(&taking, scene.store.metas, 1, scene.store.applied), OK);

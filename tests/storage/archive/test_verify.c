@@ -94,10 +94,7 @@ Test(verify, a_fresh_and_a_restored_folder_are_sound)
     open_scene(&store, 100, true);
     struct taking taking;
     taking_begin(&taking, store.engine);
-    while (!taking_is_ready(&taking)) {
-        engine_checkpoint_step(store.engine);
-        cr_assert_eq(engine_poll(store.engine), OK);
-    }
+    taking_wait(&taking);
     enum err err = taking_fix(&taking, store.metas, store.folder.identity.ranges, store.applied);
     while (err == OK)
         err = taking_next(&taking);
