@@ -134,14 +134,15 @@ static double rate_of(uint64_t now, uint64_t then, double seconds)
     return (double)(now < then ? now : now - then) / seconds;
 }
 
-/* Tells the operator why a member loses its leaderships. A long command is no such pause: it sends keepalives. */
+/* Tells the operator why a member loses its leaderships. Long commands are not logged, because they send keepalives. */
 static void log_pauses(struct server *server, uint64_t passed_ns, uint64_t cpu_us)
 {
     enum { PAUSED_MS_MIN = 400 };
+    if (node_alone(server->node)) return;
     struct report_cache *cache = &server->report;
     uint64_t awake_ns = node_awake_ns(server->node), faults = loop_faults();
     int64_t paused_ms = (int64_t)(passed_ns - (awake_ns - cache->awake_ns)) / 1000000;
-    if (cache->rated_ns != 0 && paused_ms >= PAUSED_MS_MIN && !node_alone(server->node)) {
+    if (cache->awake_ns != 0 && paused_ms >= PAUSED_MS_MIN) {
         log_warn("the event loop was blocked, which can cause elections; check the disk's latency "
                  "and the machine's load",
             "period_ms=%llu blocked_ms=%lld page_faults=%llu runnable_ms=%llu",

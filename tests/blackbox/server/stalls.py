@@ -5,6 +5,7 @@ A connection that hangs cannot keep a node from stopping."""
 
 import itertools
 import os
+import re
 import signal
 import sys
 import threading
@@ -86,6 +87,8 @@ def test_no_command_fails_after_a_pause_of_a_follower() -> None:
     with Cluster(3, ranges=1, args=KEEP_LEADER) as cluster:
         follower = next(node for node in cluster if cluster.leaders()[node.name] == 0)
         check_no_errors(follower, lambda: pause(follower))
+        eventually(lambda: any(int(ms) > 2000 for ms in re.findall(r"loop was blocked.* blocked_ms=(\d+)", follower.stderr())),
+                   what="the follower logs its pause")
 
 
 def test_a_count_that_begins_right_before_a_long_command():
