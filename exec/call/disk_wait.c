@@ -9,8 +9,11 @@ enum {
     NEAR = 4, /* a page whose number is so close to the last one's continues a sequential read */
     SEQUENTIAL_FROM = 4, /* pages that a command has read */
     WHOLE_FROM = 16,
+    PAGES_AT_ONCE = 512, /* that one node_prefetch_walk() requests, at about one to a leaf */
+    WINDOW_STEP = 4 * PAGES_AT_ONCE, /* a leaf holds four chunks of a string */
     PAGES_PER_WAIT = 1024, /* reading so many again counts as one more of DISK_WAITS_MAX */
     COMMANDS_PER_WAIT = 64, /* likewise, of an EXEC */
+    THRASHING_RUNS_MAX = 4, /* such runs use up DISK_WAITS_MAX */
     WHOLE_SHARE =
         64, /* a command that has read this share of a collection will probably read most of it */
 };
@@ -46,23 +49,87 @@ void call_end_in_exec(const struct call *call, struct call *exec, uint32_t index
     if (call->retry == RETRY_DISK) exec->client->reruns.disk_waits += index / COMMANDS_PER_WAIT;
 }
 
-/* Every wait costs a new run of the command, so the window grows with what the command has read. */
-static uint64_t read_parts_ahead(const struct part_store *parts, struct bytes key)
+/* Requests the first absent pages among `count` of the window. Returns as node_prefetch_walk(). */
+static uint64_t read_ahead(struct node *node, const struct node_window *window, uint64_t count)
 {
-    uint64_t number = load_u64_be(key.at + VALUE_ID_SIZE), reads = parts->waiter->pages_read;
-    uint64_t first = 0, count = parts->highest_read;
-    if (reads < WHOLE_FROM || reads * WHOLE_SHARE < count) {
-        if (reads < SEQUENTIAL_FROM || number - parts->last_read + NEAR > NEAR + NEAR) return 0;
-        count = reads;
-        first = number > parts->last_read ? number : number > count ? number - count : 0;
-    } else {
-        count += reads; /* the collection may go on behind the highest page so far */
+    if (count == 0) return 0;
+    uint8_t at[PART_KEY_SIZE];
+    memcpy(at, window->id, VALUE_ID_SIZE);
+    store_u64_be(at + VALUE_ID_SIZE, window->first);
+    struct bytes key = bytes_of(at, sizeof at);
+    struct node_position position =
+        node_position_behind(node_range_of(node, window->bucket, key), key);
+    return node_prefetch_walk(node, window->bucket, &position, count);
+}
+
+/* Every wait costs a new run of the command, so the window grows with what the command has read. */
+static struct node_window choose_window(struct part_store *parts, struct bytes key)
+{
+    const struct call *call = parts->waiter;
+    uint64_t number = load_u64_be(key.at + VALUE_ID_SIZE), reads = call->pages_read;
+    struct node_window window = {.pages_read = call->pages_read,
+        .waits_left = call->pages_read / PAGES_AT_ONCE,
+        .bucket = (uint16_t)(NODE_PART_BUCKETS + parts->bucket)};
+    memcpy(window.id, key.at, VALUE_ID_SIZE);
+    bool is_sequential =
+        reads >= SEQUENTIAL_FROM && number - parts->last_read + NEAR <= NEAR + NEAR;
+    bool reads_most = reads >= WHOLE_FROM && reads * WHOLE_SHARE >= parts->highest_read;
+    /* a command that goes on needs only its next pages, and those behind it may be evicted already */
+    bool streams = is_sequential && !call->may_start_over && reads >= PAGES_AT_ONCE;
+    if (reads_most && !streams) {
+        /* a command that goes on would walk the whole collection for each page */
+        if (reads < parts->next_ahead) return window;
+        parts->next_ahead = reads + reads / 8;
+        window.count = parts->highest_read + reads; /* there may be pages behind the highest so far */
+    } else if (is_sequential) {
+        window.count = streams ? PAGES_AT_ONCE : reads;
+        window.first = number > parts->last_read ? number
+            : number > window.count              ? number - window.count
+                                                 : 0;
     }
-    struct node *node = parts->host->node;
-    uint16_t bucket = (uint16_t)(NODE_PART_BUCKETS + parts->bucket);
-    struct node_position position = node_position_behind(node_range_of(node, bucket, key), key);
-    store_u64_be(position.key + VALUE_ID_SIZE, first);
-    return node_prefetch_walk(node, bucket, &position, count);
+    return window;
+}
+
+/* The disk gets only a part of a large window at a time. A command that ran again after each part would take quadratic
+ * time, so it waits for the next part at its first page. Returns as node_prefetch_walk(). */
+static uint64_t continue_window(struct node *node, struct node_window *window)
+{
+    while (window->waits_left > 0 && window->count > 0) {
+        uint64_t step = window->count < WINDOW_STEP ? window->count : WINDOW_STEP;
+        uint64_t read = read_ahead(node, window, step);
+        if (read != 0) {
+            window->waits_left--;
+            return read;
+        }
+        window->first += step;
+        window->count -= step;
+    }
+    return 0;
+}
+
+/* Returns whether a long run has got no further than the last one, as when the page cache is too small for it. */
+static bool is_thrashing(const struct call *call, struct bytes key)
+{
+    const struct node_window *last = &call->client->reruns.window;
+    return last->pages_read >= PAGES_AT_ONCE && call->pages_read <= last->pages_read &&
+        memcmp(last->id, key.at, VALUE_ID_SIZE) == 0;
+}
+
+/* Returns 0, or the disk read after which the command starts over. */
+static uint64_t request_page(struct part_store *parts, struct bytes key)
+{
+    struct call *call = parts->waiter;
+    struct node_reruns *reruns = &call->client->reruns;
+    node_prefetch_add(call->node, (uint16_t)(NODE_PART_BUCKETS + parts->bucket), key, true);
+    uint64_t read = node_prefetch(call->node);
+    if (read == 0) return 0;
+    struct node_window window = choose_window(parts, key);
+    uint64_t ahead = read_ahead(call->node, &window, window.count);
+    if (!call->may_start_over) return 0;
+    if (is_thrashing(call, key)) reruns->disk_waits += DISK_WAITS_MAX / THRASHING_RUNS_MAX;
+    reruns->window = window;
+    reruns->disk_waits += call->pages_read / PAGES_PER_WAIT;
+    return ahead > read ? ahead : read;
 }
 
 bool part_must_wait(struct part_store *parts, struct bytes key)
@@ -72,17 +139,11 @@ bool part_must_wait(struct part_store *parts, struct bytes key)
     if (++call->pages_read % WATCH_EVERY == 0) node_watch_faults(call->node);
     if (!node_is_cold(call->node) || (!call->may_start_over && call->pages_read < SEQUENTIAL_FROM))
         return false;
-    node_prefetch_add(call->node, (uint16_t)(NODE_PART_BUCKETS + parts->bucket), key, true);
-    uint64_t read = node_prefetch(call->node), ahead = 0;
-    /* a command that goes on would ask for the same window with each page */
-    if (read != 0 && (call->may_start_over || call->pages_read >= parts->next_ahead)) {
-        parts->next_ahead = call->pages_read + call->pages_read / 8;
-        ahead = read_parts_ahead(parts, key);
-    }
-    if (read == 0 || !call->may_start_over) return false;
-    call->client->reruns.disk_waits += call->pages_read / PAGES_PER_WAIT;
-    call->client->disk_read = ahead > read ? ahead : read;
-    return true;
+    uint64_t read =
+        call->may_start_over ? continue_window(call->node, &call->client->reruns.window) : 0;
+    if (read == 0) read = request_page(parts, key);
+    if (read != 0) call->client->disk_read = read;
+    return read != 0;
 }
 
 bool call_defers_walk(struct call *call, const struct node_position *position, uint64_t count)

@@ -23,8 +23,18 @@ struct node_receipt {
     uint16_t number; /* 0: the RPC is not deduplicated */
 };
 
+/* The pages of a collection that are read ahead for a command (exec/call/disk_wait.c). */
+struct node_window {
+    uint64_t first, count;
+    uint32_t pages_read; /* by the run that has chosen the window */
+    uint32_t waits_left; /* until the command runs again, even if pages are still absent */
+    uint16_t bucket;
+    uint8_t id[VALUE_ID_SIZE];
+};
+
 /* What a command remembers while it starts over after a wait. */
 struct node_reruns {
+    struct node_window window;
     uint32_t disk_waits;
     uint32_t counted; /* of an EXEC: its commands that are in the statistics already */
     /* of a value that it has found no room for, which its arguments do not show */

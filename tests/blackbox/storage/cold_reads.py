@@ -49,9 +49,9 @@ def page_out(node: Node) -> None:
         os.posix_fadvise(store.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def loop_faults(node: Node) -> int:
+def loop_faults(node: Node, major: bool = True) -> int:
     with open(f"/proc/{node.pid}/task/{node.pid}/stat", encoding="ascii") as stat:
-        return int(stat.read().rsplit(")", 1)[1].split()[9])
+        return int(stat.read().rsplit(")", 1)[1].split()[9 if major else 7])
 
 
 def waits(*nodes: Node) -> tuple[int, int]:
@@ -228,6 +228,31 @@ def test_long_reads_through_another_node() -> None:
     with Cluster(3, args=("--memory", "16MiB", "--scrub", "no", "--follow-clients", "no")) as cluster:
         leader = cluster.leader_of("hash")
         check_long_reads(next(node for node in cluster if node is not leader), leader)
+
+
+@labels("long")
+def test_a_large_value_is_read_in_a_few_runs() -> None:
+    """Each run of a command copies what it reads to new memory, so the loop's minor faults measure all runs together."""
+    data = random.randbytes(60_000_000)
+    elements = [data[at:at + 1000] for at in range(0, len(data), 1000)]
+    faults = []
+
+    def read() -> bool:
+        before = loop_faults(node, major=False)
+        is_right = client.must(*command) == reply
+        faults.append(loop_faults(node, major=False) - before)
+        return is_right
+
+    with Node(args=ARGS) as node:
+        client = node.client()
+        for first in range(0, len(elements), 1000):
+            some = elements[first:first + 1000]
+            client.must_all([("APPEND", "string", b"".join(some)), ("RPUSH", "list", *some)])
+        for command, reply in (("GET", "string"), data), (("LRANGE", "list", 0, -1), elements):
+            check_off_the_loop({node}, str(command[0]), read)
+            check(read())
+            print(f"  {faults[-2]} minor faults cold, {faults[-1]} warm")
+            check(faults[-2] < 5 * faults[-1], command)
 
 
 @labels("long", "serial")
