@@ -75,7 +75,7 @@ void node_keep_alive(struct node *node)
  * So the next regular heartbeat could come too late, especially if this turn is slow too. */
 void keepalive_turn_begin(struct node *node)
 {
-    uint64_t before_ns = node->host.now_ns;
+    uint64_t before_ns = node->keepalive.turn_ns;
     stalls_read_clock(node);
     node->keepalive.turn_ns = node->host.now_ns;
     if (node->host.now_ns - before_ns < NODE_KEEPALIVE_MS * MILLISECOND) return;
