@@ -70,7 +70,8 @@ static struct pubsub_position end_of_term_before(struct pubsub_position position
 }
 
 /* Returns the link that waits for the earliest term of the range that `link` waits for. Its wait is given up first:
- * the messages behind it are here already, and would otherwise count as late. */
+ * the messages behind it are here already, and would otherwise count as late. A link that waits for something else is
+ * not searched, so its messages may still be late. */
 static const struct link *first_waiting(struct pubsub *pubsub, const struct link *link)
 {
     const struct link *first = link;
