@@ -9,11 +9,11 @@ enum {
     NEAR = 4, /* a page whose number is so close to the last one's continues a sequential read */
     SEQUENTIAL_FROM = 4, /* pages that a command has read */
     WHOLE_FROM = 16,
-    PAGES_AT_ONCE = 512, /* that one node_prefetch_walk() requests, at about one to a leaf */
-    WINDOW_STEP = 4 * PAGES_AT_ONCE, /* a leaf holds four chunks of a string */
+    LONG_RUN = 512, /* a window gets one wait for every so many pages that the run has read */
+    WINDOW_STEP = 2048, /* pages of about 1 KiB, which is what one node_prefetch_walk() requests */
     PAGES_PER_WAIT = 1024, /* reading so many again counts as one more of DISK_WAITS_MAX */
     COMMANDS_PER_WAIT = 64, /* likewise, of an EXEC */
-    THRASHING_RUNS_MAX = 4, /* such runs use up DISK_WAITS_MAX */
+    THRASHING_RUNS_MAX = 4, /* so many runs for which is_thrashing() holds use up DISK_WAITS_MAX */
     WHOLE_SHARE =
         64, /* a command that has read this share of a collection will probably read most of it */
 };
@@ -68,21 +68,21 @@ static struct node_window choose_window(struct part_store *parts, struct bytes k
     const struct call *call = parts->waiter;
     uint64_t number = load_u64_be(key.at + VALUE_ID_SIZE), reads = call->pages_read;
     struct node_window window = {.pages_read = call->pages_read,
-        .waits_left = call->pages_read / PAGES_AT_ONCE,
+        .waits_left = call->pages_read / LONG_RUN,
         .bucket = (uint16_t)(NODE_PART_BUCKETS + parts->bucket)};
     memcpy(window.id, key.at, VALUE_ID_SIZE);
     bool is_sequential =
         reads >= SEQUENTIAL_FROM && number - parts->last_read + NEAR <= NEAR + NEAR;
     bool reads_most = reads >= WHOLE_FROM && reads * WHOLE_SHARE >= parts->highest_read;
-    /* a command that goes on needs only its next pages, and those behind it may be evicted already */
-    bool streams = is_sequential && !call->may_start_over && reads >= PAGES_AT_ONCE;
+    /* a command that cannot start over needs only its next pages, and earlier ones may be evicted already */
+    bool streams = is_sequential && !call->may_start_over && reads >= LONG_RUN;
     if (reads_most && !streams) {
-        /* a command that goes on would walk the whole collection for each page */
+        /* a command that cannot start over would otherwise walk the whole collection for each page */
         if (reads < parts->next_ahead) return window;
         parts->next_ahead = reads + reads / 8;
-        window.count = parts->highest_read + reads; /* there may be pages behind the highest so far */
+        window.count = parts->highest_read + reads; /* there may be still higher pages */
     } else if (is_sequential) {
-        window.count = streams ? PAGES_AT_ONCE : reads;
+        window.count = streams ? LONG_RUN : reads;
         window.first = number > parts->last_read ? number
             : number > window.count              ? number - window.count
                                                  : 0;
@@ -107,11 +107,12 @@ static uint64_t continue_window(struct node *node, struct node_window *window)
     return 0;
 }
 
-/* Returns whether a long run has got no further than the last one, as when the page cache is too small for it. */
+/* Returns whether a page that the last run has read is absent again, as when the page cache is too small. The commands
+ * of an EXEC count their pages separately, so they cannot tell. */
 static bool is_thrashing(const struct call *call, struct bytes key)
 {
     const struct node_window *last = &call->client->reruns.window;
-    return last->pages_read >= PAGES_AT_ONCE && call->pages_read <= last->pages_read &&
+    return last->pages_read >= LONG_RUN && call->pages_read < last->pages_read && !call->in_exec &&
         memcmp(last->id, key.at, VALUE_ID_SIZE) == 0;
 }
 
