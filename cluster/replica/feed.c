@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "base/progress.h"
 #include "cluster/replica/catchup_internal.h"
 
 /* Catching up by the log: what a peer lacks and memory has no more is read from it once for all ranges. So is what this
@@ -324,6 +325,7 @@ enum err catchup_apply_from_log(struct group *group)
     while (err == OK && group->applied < group->raft.commit &&
         entries_get(&group->entries, group->applied + 1) == NULL) {
         struct wal_record record;
+        progress_report();
         err = wal_reader_next(reader, &record);
         if (err == OK) err = apply_record(group, record);
     }

@@ -243,6 +243,7 @@ void group_apply(struct group *group)
         host->config.hooks->advanced(host);
     }
     while (group->applied < end) {
+        progress_count(group->applied - before);
         if ((group->applied - before) % KV_BATCH_MAX == 0) prefetch_committed(group);
         const struct entry *entry = entries_get(&group->entries, group->applied + 1);
         enum err err;
