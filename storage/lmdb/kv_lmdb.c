@@ -15,6 +15,7 @@
 #include "base/file.h"
 #include "base/logger.h"
 #include "base/prefetch.h"
+#include "base/progress.h"
 #include "storage/folder/in_place.h"
 #include "storage/lmdb/kv_lmdb_internal.h"
 
@@ -216,8 +217,16 @@ static int txn_renew(MDB_txn *txn)
     return code;
 }
 
+void lmdb_count_access(void)
+{
+    enum { ACCESSES_PER_REPORT = 4 };
+    static thread_local unsigned accesses;
+    if (++accesses % ACCESSES_PER_REPORT == 0) progress_report();
+}
+
 int lmdb_entry_get(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *stored)
 {
+    lmdb_count_access();
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return MDB_CORRUPTED;
     int code = mdb_get(txn, database, key, stored);
@@ -248,6 +257,7 @@ static int check_order(struct bytes before, MDB_val key, MDB_cursor_op move)
 /* With MDB_NEXT *key is where the cursor was. */
 int lmdb_cursor_move(MDB_cursor *cursor, MDB_val *key, MDB_val *stored, MDB_cursor_op move)
 {
+    lmdb_count_access();
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return MDB_CORRUPTED;
     struct bytes before = bytes_of_val(*key);
@@ -551,6 +561,7 @@ static inline __attribute__((always_inline)) int read_entry(struct cursor *curso
     if (cursor->key.mv_size == 0 || cursor->key.mv_size > KEY_NAME_MAX) return MDB_CORRUPTED;
     bool other_page = move != MDB_NEXT || begins_page(cursor->key.mv_data);
     if (other_page && check_order(before, cursor->key, move) != MDB_SUCCESS) return MDB_CORRUPTED;
+    if (other_page) lmdb_count_access();
     if (other_page && cursor->walk.next-- == 0) go_on(cursor);
     if (other_page && cursor->skim.size != 0) leaf_prefetch(cursor->key.mv_data);
     if (lmdb_is_long(bytes_of_val(cursor->key))) return AT_LONG_NAME;

@@ -194,6 +194,9 @@ enum err lmdb_read_result(struct kv_read *read, uint32_t database, int code);
 /* Doubles the map; no write transaction may be open. False: it cannot grow now. */
 bool lmdb_map_grow(struct kv *kv);
 
+/* Call for each lookup, and each page of a walk. Any of them may wait for a slow disk, so a few count as a long loop
+ * (base/progress.h). */
+void lmdb_count_access(void);
 /* A read-only mdb_txn_begin(), mdb_cursor_open(), mdb_get() and mdb_cursor_get(), which return MDB_CORRUPTED after a
  * fault (fault.h). */
 int lmdb_txn_begin(MDB_env *env, MDB_txn **txn_out);

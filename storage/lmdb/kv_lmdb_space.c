@@ -218,6 +218,7 @@ enum err lmdb_give_back(struct kv *kv, uint64_t *place, uint64_t most, uint64_t 
 /* The next list of free pages, after that of transaction *txn; its length comes first. false at the end. */
 static bool free_next(MDB_cursor *cursor, uint64_t *txn, uint64_t *pages_out)
 {
+    lmdb_count_access();
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return false;
     MDB_val key, list;

@@ -104,6 +104,7 @@ static void get_together(
 void lmdb_get_batch(
     struct kv_read *read, struct kv_lookup *lookups, size_t count, const struct kv_gate *gate)
 {
+    lmdb_count_access();
     ASSERT(read->active && count > 0 && count <= KV_BATCH_MAX);
     struct fault_guard guard;
     if (FAULT_CAUGHT(&guard)) return; /* get() will meet the damage, and report it */

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/progress.h"
 #include "storage/engine/image.h"
 #include "storage/engine/kv_check.h"
 #include "storage/kv/compression.h"
@@ -332,4 +333,25 @@ Test(large_store, a_backup_that_pauses_passes_each_overwritten_key_only_once)
     cr_assert_leq(entries_read, 2 * TEXTS);
     image_cursor_close(&cursor);
     image_close(image);
+}
+
+static void count_report(void *reports)
+{
+    ++*(int *)reports;
+}
+
+/* On a slow disk, 64 lookups can outlast an election timeout. */
+Test(large_store, a_few_lookups_report_progress)
+{
+    int reports = 0;
+    harness_open(&store, folder);
+    progress_listen(count_report, &reports);
+    for (uint8_t i = 0; i < 64; i++) {
+        const uint8_t key[] = {0, 0, i};
+        cr_assert_eq(engine_get(store.engine, 1, bytes_of(key, sizeof key), &(struct value){0}),
+            ERR_NOT_FOUND);
+    }
+    progress_listen(NULL, NULL);
+    engine_read_done(store.engine);
+    cr_assert_geq(reports, 8);
 }
