@@ -12,7 +12,7 @@ static const char *gathered_name(const struct node *node, uint16_t bucket)
     return stays ? node_bucket_name(node, bucket) : NULL;
 }
 
-/* Measuring reads records, so the buckets that have keys take turns. */
+/* Measuring reads records, so the buckets that have keys take turns. One that waits for the disk keeps its turn. */
 static void measure_next(struct server *server)
 {
     struct node *node = server->node;
@@ -21,15 +21,19 @@ static void measure_next(struct server *server)
     for (uint16_t left = node_bucket_count(node); left > 0 && bytes == 0; left--) {
         uint16_t id = (uint16_t)((cache->measured_bucket + 1) % node_bucket_count(node));
         uint16_t range = node_bucket_range(node, id);
+        if (range != 0 && node_has(node, range)) {
+            /* with sorted runs, even its first keys are in hundreds of pages */
+            if (node_prefetch_bucket_bytes(node, range, id) != 0) return;
+            bytes = node_bucket_bytes(node, range, id, false);
+        }
         cache->measured_bucket = id;
-        if (range != 0 && node_has(node, range)) bytes = node_bucket_bytes(node, range, id, false);
         if (id != cache->largest_bucket && bytes <= cache->largest_bytes) continue;
         cache->largest_bucket = id;
         cache->largest_bytes = bytes;
     }
 }
 
-/* A measurement that meets a cold disk or many deleted keys is slow, and is then repeated less often. */
+/* A measurement that meets many deleted keys is slow, and is then repeated less often. */
 void layout_measure(struct server *server, struct node_load *load)
 {
     enum { PAUSE_FACTOR = 200 };

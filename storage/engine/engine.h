@@ -207,6 +207,9 @@ uint64_t engine_prefetch_walk(
 /* The same for a cursor over keys, which reads only the first page of a value. */
 uint64_t engine_prefetch_keys(
     struct engine *engine, uint16_t range, struct bytes from, uint64_t count);
+/* Adds the pages of `count` keys to the batch of engine_prefetch(), even if the store is warm. Returns whether one
+ * waits for the disk. */
+bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes from, uint64_t count);
 /* Returns a user's key of the bucket at random, as a place to start a walk: it need not exist. If a page on the way is
  * not in memory, that walk waits for it, and the same random numbers then lead further. It borrows like a value. */
 struct bytes engine_random_key(

@@ -258,9 +258,6 @@ void engine_phase_free(struct engine *engine);
 /* Limits the row cache to `most` bytes, or as far down as `least` if the page cache saves more disk reads. */
 void engine_limit_cache(struct engine *engine, size_t least, size_t most);
 
-/* Adds the pages on the way to a key to the batch of engine_prefetch(). Returns whether one waits for the disk. */
-bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes key);
-
 /* Returns the gate for reads that must not wait for the disk, or NULL while the store is warm. engine_prefetch() then
  * returns the read that a refused page needs. */
 const struct kv_gate *engine_cold_gate(struct engine *engine, struct kv_gate *room);

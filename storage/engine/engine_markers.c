@@ -31,7 +31,7 @@ bool engine_prefetch_marker(
     enum { HITS = 256, SAMPLE_EVERY = 31 };
     if (++engine->marker_hits > HITS && engine->marker_hits % SAMPLE_EVERY != 0) return false;
     struct marker marker = marker_of(range, key, owner);
-    bool waits = engine_prefetch_place(engine, KV_MARKER_INDEX, marker_bytes(&marker));
+    bool waits = engine_prefetch_place(engine, KV_MARKER_INDEX, marker_bytes(&marker), 1);
     if (waits) engine->marker_hits = 0;
     return waits;
 }

@@ -178,12 +178,13 @@ uint64_t engine_prefetch_keys(
     return probe_store(engine, range, from, count, KV_PAGE_SIZE);
 }
 
-bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes key)
+bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes from, uint64_t count)
 {
     struct probing probing = {.engine = engine, .extent_max = KV_PAGE_SIZE};
     if (engine_reading(engine) != OK) return false;
     engine->prefetch.now_ns = engine_now_ns(engine);
-    engine->config.kv->probe(engine->read, tree, key, 1, &(struct kv_gate){admit_probed, &probing});
+    engine->config.kv->probe(
+        engine->read, tree, from, count, &(struct kv_gate){admit_probed, &probing});
     disk_reader_submit(&engine->disk_reader, READS_AT_ONCE);
     return probing.bytes > 0;
 }

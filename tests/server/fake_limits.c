@@ -364,3 +364,9 @@ void node_keep_alive(struct node *node)
 {
     (void)node;
 }
+
+uint64_t node_prefetch_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket)
+{
+    (void)node, (void)range, (void)bucket;
+    return 0;
+}

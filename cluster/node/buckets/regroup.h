@@ -80,6 +80,8 @@ bool node_has_room_to_regroup(const struct node *node, uint64_t bytes);
 /* Estimates the bytes of a bucket in a range from its first keys and pages, which may be much larger than the others.
  * `at_least`: returns a lower bound instead. */
 uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket, bool at_least);
+/* Requests the pages for that estimate. Returns as node_prefetch(). */
+uint64_t node_prefetch_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket);
 /* Returns the bytes that a record counts for in that estimate, and in the progress of an attempt. */
 static inline uint64_t regroup_weight(struct bytes key, const struct value *value)
 {

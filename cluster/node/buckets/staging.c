@@ -195,6 +195,8 @@ void staging_tend(struct node *node)
 
 /* ---- the size of a bucket ---- */
 
+enum { SAMPLE_RECORDS = 256, SAMPLE_BYTES = 256 << 10 }; /* each page may be a read from disk */
+
 struct sample {
     uint16_t stored;
     uint64_t records, bytes, largest;
@@ -203,14 +205,13 @@ struct sample {
 
 static bool add_to_sample(void *ctx, struct bytes stored, const struct value *value)
 {
-    enum { RECORDS_MAX = 256, BYTES_MAX = 256 << 10 }; /* each page may be a read from disk */
     struct sample *sample = ctx;
     if (load_u16_be(stored.at) != sample->stored) return false;
     uint64_t weight = regroup_weight(bytes_skip(stored, 2), value);
     sample->bytes += weight;
     if (weight > sample->largest) sample->largest = weight;
     sample->is_full =
-        ++sample->records == RECORDS_MAX || sample->bytes - sample->largest >= BYTES_MAX;
+        ++sample->records == SAMPLE_RECORDS || sample->bytes - sample->largest >= SAMPLE_BYTES;
     return !sample->is_full;
 }
 
@@ -239,4 +240,19 @@ uint64_t node_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket, b
 {
     return estimate(node, range, bucket, at_least) +
         estimate(node, range, NODE_PART_BUCKETS + bucket, at_least);
+}
+
+static void prefetch_sample(struct node *node, uint16_t range, uint16_t bucket)
+{
+    uint8_t first[2];
+    if (node_count(node, NODE_COMMITTED, range, bucket) == 0) return;
+    store_u16_be(first, node_stored_bucket(node, range, bucket));
+    (void)engine_prefetch_place(node->host.engine, range, bytes_of(first, 2), SAMPLE_RECORDS + 2);
+}
+
+uint64_t node_prefetch_bucket_bytes(struct node *node, uint16_t range, uint16_t bucket)
+{
+    prefetch_sample(node, range, bucket);
+    prefetch_sample(node, range, NODE_PART_BUCKETS + bucket);
+    return engine_prefetch(node->host.engine);
 }

@@ -293,6 +293,19 @@ def test_stale_reads_at_a_follower() -> None:
 
 
 @labels("long")
+def test_a_member_measures_its_buckets_off_the_loop() -> None:
+    """A member samples the keys of one bucket in each second, for the advice of `status`."""
+    def idle() -> bool:
+        time.sleep(8)
+        return True
+
+    with Cluster(2, args=ARGS) as cluster:
+        cluster.client().must_all([("SET", i, b"x" * 1500) for i in range(KEYS)])
+        cluster.caught_up()
+        check_off_the_loop({cluster[0]}, "measuring", idle)
+
+
+@labels("long")
 def test_set_with_an_expiry_reads_nothing() -> None:
     with Node(args=ARGS) as node:
         node.client().must_all([("SET", i, value(i)) for i in range(KEYS)])
