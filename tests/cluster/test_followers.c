@@ -39,9 +39,9 @@ Test(followers, get_a_heartbeat_after_each_pause_of_the_leader)
 {
     begin_as_leader(false);
     world.node->membership.alone = false;
-    for (int i = 0; i < 4; i++) {
+    for (int i = 0; i < 8; i++) {
         pass(300);
-        if (i % 2 == 1) cr_assert_eq(node_poll(world.node), OK); /* the pause was within a turn */
+        if (i >= 4) cr_assert_eq(node_poll(world.node), OK); /* the pause was within a turn */
         node_tick(world.node);
         cr_assert(has_sent(2, WIRE_RAFT, RAFT_HEARTBEAT) && has_sent(3, WIRE_RAFT, RAFT_HEARTBEAT));
         settle();
