@@ -2,9 +2,19 @@
 
 #include "base/check.h"
 
-static void fetch(const struct cached_reads *reads, uint64_t number, bool waits)
+static struct kv_extent extent_of(const struct cached_reads *reads, uint64_t number)
 {
-    reads->ops->fetch(reads->kv, reads->queue[number % CACHED_READS_MAX], waits);
+    return reads->queue[number % CACHED_READS_MAX];
+}
+
+/* Starts the next read, and those that continue it in the file, as one request to the disk. */
+static void start_next(struct cached_reads *reads)
+{
+    struct kv_extent all = extent_of(reads, ++reads->started);
+    while (reads->started < reads->submitted &&
+        extent_of(reads, reads->started + 1).offset == all.offset + all.size)
+        all.size += extent_of(reads, ++reads->started).size;
+    reads->ops->fetch(reads->kv, all, false);
 }
 
 /* All submitted reads start before the wait for the oldest, so that the disk has them at once. */
@@ -12,8 +22,8 @@ static void end_all(struct cached_reads *reads)
 {
     while (reads->ended < reads->submitted && !reads->thread.stop) {
         while (reads->started < reads->submitted)
-            fetch(reads, ++reads->started, false);
-        fetch(reads, reads->ended + 1, true);
+            start_next(reads);
+        reads->ops->fetch(reads->kv, extent_of(reads, reads->ended + 1), true);
         reads->ended++;
         if (reads->wake != NULL) reads->wake(reads->wake_ctx);
     }

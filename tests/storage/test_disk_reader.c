@@ -10,6 +10,7 @@ enum { PAGE = 4096, PAGES = DISK_READS_MAX + 1 };
 static struct disk_reader reader;
 static bool in_memory[PAGES];
 static uint64_t store_size;
+static uint64_t started_bytes;
 static uint32_t started, started_at_first_wait, wakes, probes;
 
 static bool is_in_memory(const void *at)
@@ -22,6 +23,7 @@ static void fetch(const struct kv *kv, struct kv_extent extent, bool waits)
 {
     (void)kv;
     started += !waits;
+    if (!waits) started_bytes += extent.size;
     if (waits && started_at_first_wait == 0) started_at_first_wait = started;
     if (waits) in_memory[extent.offset / PAGE - 1] = true;
 }
@@ -73,13 +75,26 @@ TestSuite(disk_reader, .init = start, .fini = stop);
 Test(disk_reader, starts_all_reads_before_it_waits_and_reads_a_page_once)
 {
     cr_assert_eq(need(0, SECOND), 1);
-    cr_assert_eq(need(1, SECOND), 2);
+    cr_assert_eq(need(2, SECOND), 2);
     cr_assert_eq(need(0, SECOND), 1);
-    cr_assert_eq(need(2, SECOND), 3);
+    cr_assert_eq(need(4, SECOND), 3);
     read_all();
     cr_assert_eq(started_at_first_wait, 3);
     cr_assert_eq(reader.ended, 3);
-    cr_assert(in_memory[0] && in_memory[1] && in_memory[2] && wakes > 0);
+    cr_assert(in_memory[0] && in_memory[2] && in_memory[4] && wakes > 0);
+}
+
+Test(disk_reader, reads_adjacent_pages_with_one_request)
+{
+    enum { LAST = 99, GAP = 60 };
+    in_memory[GAP] = true;
+    for (uint32_t page = 0; page <= LAST; page++)
+        (void)need(page, SECOND);
+    read_all();
+    cr_assert_eq(started, 2);
+    cr_assert_eq(started_bytes, (uint64_t)LAST * PAGE);
+    for (uint32_t page = 0; page <= LAST; page++)
+        cr_assert(in_memory[page]);
 }
 
 Test(disk_reader, asks_the_kernel_again_only_after_a_while)
