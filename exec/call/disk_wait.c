@@ -9,7 +9,9 @@ enum {
     NEAR = 4, /* a page whose number is so close to the last one's continues a sequential read */
     SEQUENTIAL_FROM = 4, /* pages that a command has read */
     WHOLE_FROM = 16,
-    LONG_RUN = 512, /* a window gets one wait for every so many pages that the run has read */
+    STREAM_FROM = 512,
+    THRASHING_FROM = 512,
+    PAGES_PER_WINDOW_WAIT = 512, /* each so many pages of a run allow one wait within its window */
     WINDOW_STEP = 2048, /* pages of about 1 KiB, which is what one node_prefetch_walk() requests */
     PAGES_PER_WAIT = 1024, /* reading so many again counts as one more of DISK_WAITS_MAX */
     COMMANDS_PER_WAIT = 64, /* likewise, of an EXEC */
@@ -68,21 +70,21 @@ static struct node_window choose_window(struct part_store *parts, struct bytes k
     const struct call *call = parts->waiter;
     uint64_t number = load_u64_be(key.at + VALUE_ID_SIZE), reads = call->pages_read;
     struct node_window window = {.pages_read = call->pages_read,
-        .waits_left = call->pages_read / LONG_RUN,
+        .waits_left = call->pages_read / PAGES_PER_WINDOW_WAIT,
         .bucket = (uint16_t)(NODE_PART_BUCKETS + parts->bucket)};
     memcpy(window.id, key.at, VALUE_ID_SIZE);
     bool is_sequential =
         reads >= SEQUENTIAL_FROM && number - parts->last_read + NEAR <= NEAR + NEAR;
     bool reads_most = reads >= WHOLE_FROM && reads * WHOLE_SHARE >= parts->highest_read;
     /* a command that cannot start over needs only its next pages, and earlier ones may be evicted already */
-    bool streams = is_sequential && !call->may_start_over && reads >= LONG_RUN;
+    bool streams = is_sequential && !call->may_start_over && reads >= STREAM_FROM;
     if (reads_most && !streams) {
         /* a command that cannot start over would otherwise walk the whole collection for each page */
         if (reads < parts->next_ahead) return window;
         parts->next_ahead = reads + reads / 8;
         window.count = parts->highest_read + reads; /* there may be still higher pages */
     } else if (is_sequential) {
-        window.count = streams ? LONG_RUN : reads;
+        window.count = streams ? WINDOW_STEP : reads;
         window.first = number > parts->last_read ? number
             : number > window.count              ? number - window.count
                                                  : 0;
@@ -112,8 +114,8 @@ static uint64_t continue_window(struct node *node, struct node_window *window)
 static bool is_thrashing(const struct call *call, struct bytes key)
 {
     const struct node_window *last = &call->client->reruns.window;
-    return last->pages_read >= LONG_RUN && call->pages_read < last->pages_read && !call->in_exec &&
-        memcmp(last->id, key.at, VALUE_ID_SIZE) == 0;
+    return last->pages_read >= THRASHING_FROM && call->pages_read < last->pages_read &&
+        !call->in_exec && memcmp(last->id, key.at, VALUE_ID_SIZE) == 0;
 }
 
 /* Returns 0, or the disk read after which the command starts over. */

@@ -248,7 +248,8 @@ def test_a_large_value_is_read_in_a_few_runs() -> None:
         for first in range(0, len(elements), 1000):
             some = elements[first:first + 1000]
             client.must_all([("APPEND", "string", b"".join(some)), ("RPUSH", "list", *some)])
-        for command, reply in (("GET", "string"), data), (("LRANGE", "list", 0, -1), elements):
+        script = "EVAL", "return redis.call('GET', KEYS[1])", 1, "string"
+        for command, reply in (("GET", "string"), data), (script, data), (("LRANGE", "list", 0, -1), elements):
             check_off_the_loop({node}, str(command[0]), read)
             check(read())
             print(f"  {faults[-2]} minor faults cold, {faults[-1]} warm")
