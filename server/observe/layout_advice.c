@@ -22,7 +22,7 @@ static void measure_next(struct server *server)
         uint16_t id = (uint16_t)((cache->measured_bucket + 1) % node_bucket_count(node));
         uint16_t range = node_bucket_range(node, id);
         if (range != 0 && node_has(node, range)) {
-            /* with sorted runs, even its first keys are in hundreds of pages */
+            /* the sample reads a page of each sorted run, and there may be hundreds */
             if (node_prefetch_bucket_bytes(node, range, id) != 0) return;
             bytes = node_bucket_bytes(node, range, id, false);
         }

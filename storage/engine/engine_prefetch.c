@@ -152,41 +152,43 @@ static const uint8_t *admit_probed(void *ctx, const struct kv_page *page)
     return at;
 }
 
-static uint64_t probe_store(
+/* Returns whether a page waits for the disk. */
+static bool probe_store(
     struct engine *engine, uint32_t tree, struct bytes from, uint64_t count, uint64_t extent_max)
 {
-    if (engine_reading(engine) != OK) return 0;
-    engine_watch_faults(engine);
-    if (!engine_is_cold(engine)) return 0;
     struct probing probing = {.engine = engine, .extent_max = extent_max};
     engine->prefetch.now_ns = engine_now_ns(engine);
     engine->config.kv->probe(
         engine->read, tree, from, count, &(struct kv_gate){admit_probed, &probing});
     disk_reader_submit(&engine->disk_reader, READS_AT_ONCE);
+    return probing.bytes > 0;
+}
+
+static uint64_t probe_if_cold(
+    struct engine *engine, uint32_t tree, struct bytes from, uint64_t count, uint64_t extent_max)
+{
+    if (engine_reading(engine) != OK) return 0;
+    engine_watch_faults(engine);
+    if (!engine_is_cold(engine)) return 0;
+    (void)probe_store(engine, tree, from, count, extent_max);
     return engine_prefetch(engine);
 }
 
 uint64_t engine_prefetch_walk(
     struct engine *engine, uint32_t tree, struct bytes from, uint64_t count)
 {
-    return probe_store(engine, tree, from, count, UINT64_MAX);
+    return probe_if_cold(engine, tree, from, count, UINT64_MAX);
 }
 
 uint64_t engine_prefetch_keys(
     struct engine *engine, uint16_t range, struct bytes from, uint64_t count)
 {
-    return probe_store(engine, range, from, count, KV_PAGE_SIZE);
+    return probe_if_cold(engine, range, from, count, KV_PAGE_SIZE);
 }
 
 bool engine_prefetch_place(struct engine *engine, uint32_t tree, struct bytes from, uint64_t count)
 {
-    struct probing probing = {.engine = engine, .extent_max = KV_PAGE_SIZE};
-    if (engine_reading(engine) != OK) return false;
-    engine->prefetch.now_ns = engine_now_ns(engine);
-    engine->config.kv->probe(
-        engine->read, tree, from, count, &(struct kv_gate){admit_probed, &probing});
-    disk_reader_submit(&engine->disk_reader, READS_AT_ONCE);
-    return probing.bytes > 0;
+    return engine_reading(engine) == OK && probe_store(engine, tree, from, count, KV_PAGE_SIZE);
 }
 
 const struct kv_gate *engine_cold_gate(struct engine *engine, struct kv_gate *room)
