@@ -230,7 +230,7 @@ def test_long_reads_through_another_node() -> None:
         check_long_reads(next(node for node in cluster if node is not leader), leader)
 
 
-@labels("long")
+@labels("long", "serial")  # a script does not wait for the reader thread, so that thread needs a free CPU
 def test_a_large_value_is_read_in_a_few_runs() -> None:
     """Each run of a command copies what it reads to new memory, so the loop's minor faults measure all runs together."""
     data = random.randbytes(60_000_000)
