@@ -38,7 +38,7 @@ static uint64_t take_work(struct node *node)
 {
     uint64_t worked_ns = host_clock_ns(&node->host) - node->host.now_ns;
     if (worked_ns > GAP_MS_MAX * MILLISECOND) worked_ns = GAP_MS_MAX * MILLISECOND;
-    stalls_read_clock(node);
+    stalls_read_clock(node, false); /* the store may be the caller, and hold its writer lock */
     stalls_add_work(node, worked_ns, ANY_LEADER);
     node->host.busy_ns += worked_ns;
     node->keepalive.command.ms += worked_ns / MILLISECOND;
@@ -76,7 +76,7 @@ void node_keep_alive(struct node *node)
 void keepalive_turn_begin(struct node *node)
 {
     uint64_t before_ns = node->keepalive.turn_ns;
-    stalls_read_clock(node);
+    stalls_read_clock(node, true);
     node->keepalive.turn_ns = node->host.now_ns;
     if (node->host.now_ns - before_ns < NODE_KEEPALIVE_MS * MILLISECOND) return;
     if (node->membership.alone || node->host.opening || node->host.failed) return;

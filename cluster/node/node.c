@@ -346,7 +346,7 @@ void node_turn_end_buffered(struct node *node)
 enum err node_poll(struct node *node)
 {
     if (node->host.failed) return ERR_POISONED;
-    stalls_read_clock(node);
+    stalls_read_clock(node, true);
     enum err err = engine_poll(node->host.engine);
     if (err != OK) node->host.failed = true;
     if (!node->host.failed) receive_poll(node);

@@ -545,7 +545,7 @@ void receive_start(struct node *node);
 void receive_poll(struct node *node);
 
 /* keepalive.c */
-/* Reads the monotonic clock, and sends keepalives if the event loop has paused since the last reading. */
+/* Reads the monotonic clock, and sends keepalives if the last turn began NODE_KEEPALIVE_MS ago or more. */
 void keepalive_turn_begin(struct node *node);
 /* A large transaction or message has advanced, so those who wait behind it get more time. */
 void keepalive_note_transfer(struct replica_host *host);
@@ -722,8 +722,9 @@ void requests_turn(struct node *node);
 /* The end of the turn has made something durable, in this thread: no event will follow. */
 void requests_flushed(struct node *node);
 void requests_tick(struct node *node);
-/* stall.c: sets host.now_ns. If the node has stalled, extends the deadlines of its own RPCs. */
-void stalls_read_clock(struct node *node);
+/* stall.c: sets host.now_ns. If the node has stalled, extends the deadlines of its own RPCs.
+ * Without may_ask_engine, it assumes that a wait for a checkpoint goes on. */
+void stalls_read_clock(struct node *node, bool may_ask_engine);
 /* This time was work, and no wait for a majority: for tickets, for RPCs here, and for those sent to `leader`. */
 enum { ANY_LEADER = 0 };
 void stalls_add_work(struct node *node, uint64_t worked_ns, uint16_t leader);

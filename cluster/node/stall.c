@@ -76,14 +76,16 @@ void stalls_add_work(struct node *node, uint64_t worked_ns, uint16_t leader)
         time_postpone(&item->deadline_ns, worked_ns, most_ns);
 }
 
-static bool waits_for_disk(const struct node *node)
+static bool waits_for_disk(const struct node *node, bool may_ask_engine)
 {
     if (node->host.log.durable != node->stalls.durable) return false;
-    return node->host.log.marks.count > 0 ||
-        (node->requests.executions.count > 0 && engine_admit(node->host.engine, 0) == ERR_AGAIN);
+    if (node->host.log.marks.count > 0) return true;
+    if (node->requests.executions.count == 0) return false;
+    bool was_waiting = node->stalls.progress_ns < node->host.now_ns;
+    return may_ask_engine ? engine_admit(node->host.engine, 0) == ERR_AGAIN : was_waiting;
 }
 
-void stalls_read_clock(struct node *node)
+void stalls_read_clock(struct node *node, bool may_ask_engine)
 {
     uint64_t now_ns = host_clock_ns(&node->host);
     uint64_t deadline_ms =
@@ -94,8 +96,9 @@ void stalls_read_clock(struct node *node)
     if (from_ns < node->host.now_ns) from_ns = node->host.now_ns;
     if (from_ns < now_ns)
         add_stall(node, now_ns - from_ns, pause_from_ns < now_ns ? now_ns - pause_from_ns : 0);
+    bool waits = waits_for_disk(node, may_ask_engine);
     node->host.now_ns = now_ns;
-    if (waits_for_disk(node)) return;
+    if (waits) return;
     node->stalls.progress_ns = now_ns;
     node->stalls.durable = node->host.log.durable;
 }

@@ -118,7 +118,7 @@ lsn_t engine_checkpointed(const struct engine *engine);
 /* OK, or why a write of `size` bytes cannot be taken now: ERR_FULL (the disk has no room for what would then be in
  * memory, or for the log; or checkpoints fail), ERR_TOO_LARGE, ERR_POISONED, or ERR_AGAIN (memory or log have used up
  * their budget: wait for the checkpoint; wake() is called when it has made progress).
- * It neither flushes nor seals, so a listener of base/progress.h may call it while a record is half copied. */
+ * It may take the store's writer lock, so a listener of base/progress.h must not call it. */
 enum err engine_admit(struct engine *engine, size_t size) MUST_CHECK;
 /* The same for a write that only removes keys: it is allowed on a full disk, so that room can be made there. */
 enum err engine_admit_removal(struct engine *engine, size_t size) MUST_CHECK;

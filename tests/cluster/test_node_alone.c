@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cluster/node/keepalive.h"
 #include "cluster/node/node.h"
 #include "cluster/node/read/read.h"
 #include "cluster/node/rpc/request.h"
@@ -39,6 +40,14 @@ static uint64_t reserve(struct kv *kv, uint64_t wanted)
     return disk_full ? 0 : kv_lmdb.reserve(kv, wanted);
 }
 
+static thread_local int growth_calls; /* the engine makes one whenever it admits a write */
+
+static uint64_t growth(const struct kv *kv, uint64_t entries, uint64_t bytes)
+{
+    growth_calls++;
+    return kv_lmdb.growth(kv, entries, bytes);
+}
+
 static uint64_t world_monotonic_ns(void *ctx)
 {
     return ((struct world *)ctx)->monotonic_ns;
@@ -68,6 +77,7 @@ static void start(struct world *world)
     static struct kv_ops store;
     store = kv_lmdb;
     store.reserve = reserve;
+    store.growth = growth;
     cr_assert_eq(disk_open(world->wal, LOG_IO_POSIX, &real_disk, &mode), OK);
     world->io.disk = real_disk;
     world->io.disk.fill = fill;
@@ -311,6 +321,31 @@ Test(node_time, a_stall_does_not_use_up_the_deadline)
         pass(&world, TICK_MS);
     }
     cr_assert(polled && retried, "a disk that is busy is not stalled");
+    world_deinit(&world);
+}
+
+/* The store sends keepalives from within lmdb_reserve(), which holds its writer lock. */
+Test(node_time, a_keepalive_does_not_call_the_store)
+{
+    struct world world;
+    bool retried = false;
+    struct node_request retrier = {.done = expect_reply, .ctx = &retried};
+    world_init(&world);
+    set(&world, "key", 0);
+    uint16_t range = node_range_of(world.node, 0, bytes_of_text("key"));
+    cr_assert_eq(node_request_start(world.node, &retrier, range, bytes_of_text("retry")), OK);
+    node_turn_begin(world.node);
+    growth_calls = 0;
+    node_turn_begin(world.node);
+    cr_assert_gt(growth_calls, 0, "a turn with a queued RPC asks the engine for room");
+
+    uint64_t before_ns = node_awake_ns(world.node);
+    growth_calls = 0;
+    world.monotonic_ns += NODE_KEEPALIVE_MS * UINT64_C(1000000);
+    node_keep_alive(world.node);
+    cr_assert_gt(node_awake_ns(world.node), before_ns, "the keepalive was due");
+    cr_assert_eq(growth_calls, 0);
+    node_request_cancel(world.node, &retrier);
     world_deinit(&world);
 }
 
