@@ -61,6 +61,7 @@ struct cursor {
     bool in_long; /* it stands on the key of that walk, and `key` on some name with its head */
     uint16_t range;
     bool lost;
+    bool has_new_page; /* the last entry began a leaf, or its value has pages of its own */
     volatile bool arrived; /* it stands on the entry whose value is being read */
 };
 
@@ -561,7 +562,7 @@ static inline __attribute__((always_inline)) int read_entry(struct cursor *curso
     if (cursor->key.mv_size == 0 || cursor->key.mv_size > KEY_NAME_MAX) return MDB_CORRUPTED;
     bool other_page = move != MDB_NEXT || begins_page(cursor->key.mv_data);
     if (other_page && check_order(before, cursor->key, move) != MDB_SUCCESS) return MDB_CORRUPTED;
-    if (other_page) lmdb_count_access();
+    cursor->has_new_page = other_page || stored.mv_size > KV_PAGE_SIZE / 2;
     if (other_page && cursor->walk.next-- == 0) go_on(cursor);
     if (other_page && cursor->skim.size != 0) leaf_prefetch(cursor->key.mv_data);
     if (lmdb_is_long(bytes_of_val(cursor->key))) return AT_LONG_NAME;
@@ -631,6 +632,7 @@ static enum err lmdb_cursor_seek(
     cursor->key = val_of(lmdb_is_long(from) ? lmdb_lowest_name(from, lowest) : from);
     cursor->walk = (struct lmdb_walk){.next = 1};
     cursor->arrived = cursor->in_long = false;
+    lmdb_count_access();
     if (FAULT_CAUGHT(&guard)) return cursor_fault(cursor);
     int code =
         read_entry(cursor, from.size == 0 ? MDB_FIRST : MDB_SET_RANGE, key_out, value_out, &err);
@@ -647,6 +649,7 @@ static enum err lmdb_cursor_next(void *ctx, struct bytes *key_out, struct value 
     enum err err;
     if (cursor->lost) return ERR_UNREADABLE;
     cursor->arrived = false;
+    if (cursor->has_new_page) lmdb_count_access();
     if (FAULT_CAUGHT(&guard)) return cursor_fault(cursor);
     int code = cursor->in_long
         ? read_long(cursor, lmdb_long_next(cursor->long_walk), key_out, value_out, &err)

@@ -195,7 +195,7 @@ enum err lmdb_read_result(struct kv_read *read, uint32_t database, int code);
 bool lmdb_map_grow(struct kv *kv);
 
 /* Call for each lookup, and each page of a walk. Any of them may wait for a slow disk, so a few count as a long loop
- * (base/progress.h). */
+ * (base/progress.h). It calls back, so call it before FAULT_CAUGHT(). */
 void lmdb_count_access(void);
 /* A read-only mdb_txn_begin(), mdb_cursor_open(), mdb_get() and mdb_cursor_get(), which return MDB_CORRUPTED after a
  * fault (fault.h). */

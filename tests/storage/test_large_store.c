@@ -355,3 +355,23 @@ Test(large_store, a_few_lookups_report_progress)
     engine_read_done(store.engine);
     cr_assert_geq(reports, 8);
 }
+
+static bool count_key(void *keys, struct bytes, const struct value *)
+{
+    ++*(int *)keys;
+    return true;
+}
+
+/* These keys share one leaf, but each value has its own pages. */
+Test(large_store, a_walk_over_large_values_reports_progress)
+{
+    int reports = 0, keys = 0;
+    harness_open(&store, folder);
+    put_texts(64, 4000);
+    progress_listen(count_report, &reports);
+    cr_assert_eq(engine_scan(store.engine, 1, bytes_of(NULL, 0), false, count_key, &keys), OK);
+    progress_listen(NULL, NULL);
+    engine_read_done(store.engine);
+    cr_assert_eq(keys, 64);
+    cr_assert_geq(reports, 8);
+}
