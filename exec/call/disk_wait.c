@@ -11,7 +11,7 @@ enum {
     WHOLE_FROM = 16,
     STREAM_FROM = 512,
     THRASHING_FROM = 512,
-    PAGES_PER_WINDOW_WAIT = 512, /* each so many pages of a run allow one wait within its window */
+    PAGES_PER_WINDOW_WAIT = 512, /* so many pages read allow one wait for the read-ahead */
     WINDOW_STEP = 2048, /* pages of about 1 KiB, which is what one node_prefetch_walk() requests */
     PAGES_PER_WAIT = 1024, /* reading so many again counts as one more of DISK_WAITS_MAX */
     COMMANDS_PER_WAIT = 64, /* likewise, of an EXEC */

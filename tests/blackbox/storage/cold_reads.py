@@ -230,8 +230,7 @@ def test_long_reads_through_another_node() -> None:
         check_long_reads(next(node for node in cluster if node is not leader), leader)
 
 
-@labels("long", "serial")  # a script does not wait for the reader thread, so that thread needs a free CPU
-def test_a_large_value_is_read_in_a_few_runs() -> None:
+def check_large_reads(*commands: tuple) -> None:
     """Each run of a command copies what it reads to new memory, so the loop's minor faults measure all runs together."""
     data = random.randbytes(60_000_000)
     elements = [data[at:at + 1000] for at in range(0, len(data), 1000)]
@@ -248,12 +247,22 @@ def test_a_large_value_is_read_in_a_few_runs() -> None:
         for first in range(0, len(elements), 1000):
             some = elements[first:first + 1000]
             client.must_all([("APPEND", "string", b"".join(some)), ("RPUSH", "list", *some)])
-        script = "EVAL", "return redis.call('GET', KEYS[1])", 1, "string"
-        for command, reply in (("GET", "string"), data), (script, data), (("LRANGE", "list", 0, -1), elements):
+        for command in commands:
+            reply = elements if "list" in command else data
             check_off_the_loop({node}, str(command[0]), read)
             check(read())
             print(f"  {faults[-2]} minor faults cold, {faults[-1]} warm")
             check(faults[-2] < 5 * faults[-1], command)
+
+
+@labels("long")
+def test_a_large_value_is_read_in_a_few_runs() -> None:
+    check_large_reads(("GET", "string"), ("LRANGE", "list", 0, -1))
+
+
+@labels("long", "serial")  # a script does not wait for the reader thread, so that thread needs a free CPU
+def test_a_script_reads_ahead_in_a_large_value() -> None:
+    check_large_reads(("EVAL", "return redis.call('GET', KEYS[1])", 1, "string"))
 
 
 @labels("long", "serial")
