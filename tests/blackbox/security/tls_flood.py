@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Floods of handshakes beside a well-behaved client with TLS, whose p99 may at most double. Prints a table. For a quiet
 machine. The flood sends one recorded hello again and again, so that only the node works, and yields its processor to
-others. A p99 below FLOOR_MS passes: there the scheduler and Python decide, not the node."""
+others. A p99 below FLOOR_MS passes: there the scheduler and Python decide, not the node. One p99 scatters widely, so
+the test compares the medians of several rounds, each with a new node."""
 
 import collections
 import json
@@ -9,6 +10,7 @@ import multiprocessing
 import os
 import socket
 import ssl
+import statistics
 import sys
 import time
 
@@ -17,6 +19,7 @@ from lib import check, eventually, labels, main  # noqa: E402
 from tls import connect, context, issue, port_of, tls_node  # noqa: E402
 
 FLOOR_MS = 0.5
+ROUNDS = 5
 SECONDS = float(os.environ.get("SECONDS_EACH", 3))
 
 
@@ -52,30 +55,35 @@ def failures(node):
     return json.loads(node.http("GET", "/status")[2])["tls"]["failures"]
 
 
+def measure(kind):
+    """Returns the p99 without and with a flood."""
+    # a node paces its handshakes if it has few CPUs, so it must not assume more than there are
+    cpus = {"DURAMEN_CPUS": str(min(int(os.environ["DURAMEN_CPUS"]), len(os.sched_getaffinity(0))))}
+    with tls_node(name=issue(kind, issue("ca"), kind=kind), env=cpus) as node, connect(node) as client:
+        client.must("SET", "k", "v")
+        quiet, using = p99_ms(client), context()
+        process = multiprocessing.get_context("fork").Process(target=flood, args=(port_of(node), recorded_hello()))
+        process.start()
+        try:
+            before = eventually(lambda: failures(node), what="the flood")
+            p99 = p99_ms(client)
+            rate, began = (failures(node) - before) / SECONDS, time.perf_counter()
+            with connect(node, using) as newcomer:
+                newcomer.must("PING")
+            print("%-5s %10.3f %10.3f %6.1f %13d %14.1f" % (
+                kind, quiet, p99, p99 / quiet, rate, (time.perf_counter() - began) * 1000), flush=True)
+            check(process.is_alive(), "the flood has ended")
+        finally:
+            process.kill()
+    return quiet, p99
+
+
 @labels("long", "serial", "io")
 def test_others_are_not_hurt():
     print("%-5s %10s %10s %6s %13s %14s" % ("key", "quiet p99", "p99 (ms)", "ratio", "handshakes/s", "newcomer (ms)"))
-    slow = []
     for kind in ("ec", "rsa"):
-        with tls_node(name=issue(kind, issue("ca"), kind=kind)) as node, connect(node) as client:
-            client.must("SET", "k", "v")
-            quiet, using = p99_ms(client), context()
-            process = multiprocessing.get_context("fork").Process(target=flood, args=(port_of(node), recorded_hello()))
-            process.start()
-            try:
-                before = eventually(lambda: failures(node), what="the flood")
-                p99 = p99_ms(client)
-                rate, began = (failures(node) - before) / SECONDS, time.perf_counter()
-                with connect(node, using) as newcomer:
-                    newcomer.must("PING")
-                print("%-5s %10.3f %10.3f %6.1f %13d %14.1f" % (
-                    kind, quiet, p99, p99 / quiet, rate, (time.perf_counter() - began) * 1000), flush=True)
-                check(process.is_alive(), "the flood has ended")
-            finally:
-                process.kill()
-            if p99 > max(2 * quiet, FLOOR_MS):
-                slow.append(kind)
-    check(not slow, "others are hurt", slow)
+        quiet, p99 = map(statistics.median, zip(*(measure(kind) for _ in range(ROUNDS))))
+        check(p99 <= max(2 * quiet, FLOOR_MS), "others are hurt", kind, quiet, p99)
 
 
 if __name__ == "__main__":
