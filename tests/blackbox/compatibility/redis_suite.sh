@@ -130,7 +130,7 @@ if [ $suite = valkey ]; then
     mkdir "$logs/tree/src" && ln -s /bin/false "$logs/tree/src/valkey-server" &&
         sed -i 's/r config set .param .val/catch {&}/' "$logs/tree/tests/support/server.tcl" || exit 1
 else
-    sed -i -f "$here/redis_suite_races.sed" "$logs/tree/tests/unit/"{pubsub,pubsubshard,type/list}.tcl || exit 1
+    sed -i -f "$here/redis_suite_races.sed" "$logs/tree/tests/unit/"{pubsub,pubsubshard,type/list,type/stream-cgroups}.tcl || exit 1
 fi
 while read -r unit _ lines; do
     file=$logs/tree/tests/$unit.tcl
