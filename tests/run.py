@@ -46,7 +46,7 @@ EXIT_NOT_BLOCKING = 3
 CPUS = len(os.sched_getaffinity(0))
 BANK = {"bugs": ["tests/bugs/bank.py"], "sample": ["tests/bugs/bank.py", "--sample"]}  # builds with planted bugs
 # Line numbers are enough for a sanitizer's report, and its checks compile faster as calls.
-CMAKE_FLAGS = ["-DDURAMEN_WERROR=ON", "-DCMAKE_C_FLAGS_DEBUG=-g1 --param=asan-instrumentation-with-call-threshold=0"]
+DEBUG_FLAGS = "-g1 --param=asan-instrumentation-with-call-threshold=0"
 # what the default run needs of a build, and what the long run needs of the cross build
 TARGETS = {"release": ["duramen", "duramen-check", "duramen_next", "stop_at", "print_s3_endpoint"], "sample": ["search_tests"],
            "dev": ["unit_tests"], "stress": ["stress_tests"], "arm64": ["duramen", "unit_tests", "search_tests"]}
@@ -155,7 +155,9 @@ def configure(run: str, build: str, report: Report) -> list[Test]:
     """Returns the run's tests of this build."""
     if build == "arm64" and not unpack_arm64_libraries(report):
         return []
-    command = BANK[build] + ["--configure"] if build in BANK else ["cmake", "--preset", build, *CMAKE_FLAGS]
+    # the long run's searches take much longer than their build, and unoptimised some miss their timeouts
+    flags = ["-DDURAMEN_WERROR=ON", "-DCMAKE_C_FLAGS_DEBUG=" + DEBUG_FLAGS + (" -O1" if (run, build) == ("long", "dev") else "")]
+    command = BANK[build] + ["--configure"] if build in BANK else ["cmake", "--preset", build, *flags]
     return catalog.selected(run, build, catalog.all_tests(build)) if build_step(build, command, report) else []
 
 
