@@ -145,8 +145,8 @@ static void machine_init(struct machine *machine, int i)
 {
     snprintf(machine->folder, sizeof machine->folder, "%.90s/n%d", top, i + 1);
     mkdir(machine->folder, 0700);
-    snprintf(machine->db, sizeof machine->db, "%.120s/db", machine->folder);
-    snprintf(machine->wal, sizeof machine->wal, "%.120s/wal", machine->folder);
+    snprintf(machine->db, sizeof machine->db, "%.90s/n%d/db", top, i + 1);
+    snprintf(machine->wal, sizeof machine->wal, "%.90s/n%d/wal", top, i + 1);
     mkdir(machine->db, 0700);
     memset(machine->store_id, i + 1, 16);
     machine->release = world_programs.release;

@@ -177,7 +177,7 @@ Test(driver, a_leader_whose_disk_has_no_room_hands_over)
     enum err err = OK;
     for (int i = 0; i < 1000 && err != ERR_FULL; i++) {
         err = node_admit(world.node, 10000);
-        char key[8];
+        char key[16];
         snprintf(key, sizeof key, "%d", i);
         if (err == OK) (void)put(key, 10000);
         run(10);

@@ -26,7 +26,7 @@ static void begin_with_data(void)
     lead();
     silence(true);
     for (int i = 0; i < ENTRIES; i++) {
-        char key[8];
+        char key[16];
         snprintf(key, sizeof key, "k%d", i);
         (void)put(key, ENTRY_SIZE);
         settle();

@@ -346,8 +346,7 @@ CONTRACT(what_was_committed_is_there_after_a_reopen)
 CONTRACT(meta_values_can_be_replaced)
 {
     for (int i = 0; i < 3; i++) {
-        char text[8];
-        snprintf(text, sizeof text, "%0*d", i + 1, i);
+        const char *text = (const char *[]){"0", "01", "002"}[i];
         struct kv_write *write = begin(store);
         cr_assert_eq(store->ops->meta_put(write, "m", bytes_of_text(text)), OK);
         cr_assert_eq(store->ops->commit(write), OK);
