@@ -116,7 +116,8 @@ def crash_often(node, crash, rounds=ROUNDS, count=ELEMENTS):
     chance = random.Random(take_seed())
     undone = sum(one_round(node, chance, crash, i, count) for i in range(rounds))
     node.client().must("DEL", *KEYS)
-    eventually(lambda: gauge(node, "parts") + gauge(node, "chores") == 0, what="no part is left")
+    # a minute after the start, the scrub would delete the parts that have leaked
+    eventually(lambda: gauge(node, "parts") + gauge(node, "chores") == 0, 30, what="no part is left")
     in_time(undone > 0 or rounds == 1, "no crash came during a sweep")
     print("%d rounds, %d of them during a sweep" % (rounds, undone), flush=True)
 
